@@ -44,9 +44,14 @@ impl Change {
         preview: Option<Plan>,
         progress: &watch::Sender<Progress>,
     ) -> Result<String, Error> {
-        let summary = self.apply_to_table(cx, preview, progress).await?;
+        let mut summary = self.apply_to_table(cx, preview, progress).await?;
         if !self.ends_backoff() {
             return Ok(summary);
+        }
+        if let Self::SetPaused { destination, .. } = self
+            && let Err(error) = cx.app.operations.end_stored_waits(destination, &cx.actor.author()).await
+        {
+            summary = format!("{summary} (messages that got a Retry-After may keep waiting: {error})");
         }
         Ok(match cx.app.admin.end_backoff().await {
             Ok(()) => format!("{summary}. Relays try any failing destination or target again now."),
@@ -78,7 +83,7 @@ impl Change {
                     Some(plan) => plan,
                     None => cx.app.operations.plan(repair, |_| {}).await?,
                 };
-                plan.set_author(format!("{} in the dashboard", cx.actor.user));
+                plan.set_author(cx.actor.author());
                 if plan.total() > BATCH_ROWS as u64 {
                     // Leaves a record in case the process ends between two batches.
                     cx.actor.log(&cx.app.settings, self, 0, None, "dashboard bulk change started");
@@ -134,6 +139,11 @@ impl Change {
 }
 
 impl Actor {
+    /// The author of a repair, for the messages' histories.
+    pub(crate) fn author(&self) -> String {
+        format!("{} in the dashboard", self.user)
+    }
+
     pub(crate) fn log_result(
         &self,
         settings: &Settings,

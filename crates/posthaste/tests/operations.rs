@@ -3,10 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use posthaste::fan_out::Branches;
 use posthaste::ops::{
     Action, Cause, Cursor, Filter, Operations, Repair, Search, format_aggregate, parse_aggregate, shell_quote,
 };
-use posthaste::{Admin, ErrorKind, Glob, Key, LeaseRequest, MemoryStore, Message, RelayId, Route, Store};
+use posthaste::{
+    Admin, DestinationReport, ErrorKind, Glob, Key, LeaseRequest, ManualClock, MemoryStore, Message, Outage,
+    Outcome, RelayId, RelayReport, Route, Store, TargetReport,
+};
+use posthaste_testkit::helpers::{read_request, settle_request, transfer_request};
 
 #[test]
 fn a_filter_is_formatted_as_a_command() {
@@ -92,4 +97,87 @@ async fn routes_reveal_the_destination_that_a_key_waits_for() {
     for (id, cause) in [("1", Cause::Paused), ("4", Cause::Idle)] {
         assert_eq!(operations.explain_key(&Key::new("order", id)).await.unwrap().findings[0].cause, cause);
     }
+}
+
+const HOUR: Duration = Duration::from_hours(1);
+
+/// A store with one message for each error, which is its event type.
+fn store_with_errors(errors: &[&str], clock: &ManualClock) -> MemoryStore {
+    let store = MemoryStore::new(1).with_clock(clock.clone());
+    let mut transaction = store.begin();
+    transaction.enqueue_all(&errors.iter().copied().map(Message::new).collect::<Vec<_>>()).unwrap();
+    transaction.commit();
+    store
+}
+
+/// Fails every message for an hour, and reports these waits of a destination: first its own, then those of targets.
+async fn fail_and_report(store: &dyn Store, name: &str, waits: &[(&str, Duration)]) {
+    let mut outages = waits.iter().map(|&(reason, retry_in)| {
+        let mut outage = Outage::default();
+        reason.clone_into(&mut outage.reason);
+        outage.retry_in = retry_in;
+        outage
+    });
+    let mut destination = DestinationReport::default();
+    name.clone_into(&mut destination.name);
+    destination.outage = outages.next();
+    for outage in outages {
+        let mut target = TargetReport::default();
+        target.outage = outage;
+        destination.targets.push(target);
+    }
+    let mut report = RelayReport::default();
+    report.destinations.push(destination);
+
+    let lease = LeaseRequest::new(RelayId::random(), HOUR);
+    let lanes = store.renew(&lease, &report).await.unwrap().lanes;
+    for record in store.read(&read_request(1, 10, 1_000)).await.unwrap().records {
+        let outcome = Outcome::Retry { after: HOUR, attempts: 0, error: record.event_type.clone() };
+        store.settle(&settle_request(lease.relay, &lanes, [&record], &outcome)).await.unwrap();
+    }
+}
+
+async fn due(store: &dyn Store) -> Vec<String> {
+    let records = store.read(&read_request(1, 10, 1_000)).await.unwrap().records;
+    records.into_iter().map(|record| record.event_type).collect()
+}
+
+#[tokio::test]
+async fn only_the_errors_of_long_reported_waits_are_retried() {
+    let clock = ManualClock::new(UNIX_EPOCH + HOUR);
+    let store = store_with_errors(&["HTTP 429", "HTTP 503", "HTTP 429 again", "short", "elapsed"], &clock);
+    let minute = Duration::from_mins(1);
+    let short = minute + Duration::from_secs(2);
+    let waits = [("HTTP 429", HOUR), ("HTTP 503", HOUR), ("short", short), ("elapsed", minute)];
+    fail_and_report(&store, "default", &waits).await;
+    clock.advance(minute);
+
+    let operations = Operations::new(Arc::new(store.clone()));
+    assert_eq!(operations.end_stored_waits("other", "test").await.unwrap(), 0);
+    assert_eq!(operations.end_stored_waits("default", "test").await.unwrap(), 2);
+    assert_eq!(due(&store).await, ["HTTP 429", "HTTP 503"]);
+}
+
+#[tokio::test]
+async fn stored_waits_end_only_in_the_branch_of_the_destination() {
+    let store = store_with_errors(&["HTTP 429"], &ManualClock::new(UNIX_EPOCH + HOUR));
+    let branches = Arc::new(Branches::new(Arc::new(store.clone())));
+    let source = store.branching().unwrap().store();
+    for name in ["a", "b"] {
+        branches.create(name).await.unwrap();
+        // A relay marks the branches that it uses.
+        let marker = format!("branch:{name}");
+        source.register(std::slice::from_ref(&marker)).await.unwrap();
+        store.set_paused(&marker, true).await.unwrap();
+    }
+    let records = store.read(&read_request(1, 10, 1_000)).await.unwrap().records;
+    source.transfer(&transfer_request(&records, &["a", "b"])).await.unwrap();
+    let [a, b] = ["a", "b"].map(|name| branches.open(name).unwrap());
+    for branch in [&a, &b] {
+        fail_and_report(&*branch.store, &branch.destination, &[("HTTP 429", HOUR)]).await;
+    }
+
+    assert_eq!(Operations::new(branches).end_stored_waits("a", "test").await.unwrap(), 1);
+    assert_eq!(due(&*a.store).await, ["HTTP 429"]);
+    assert!(due(&*b.store).await.is_empty());
 }

@@ -1,10 +1,14 @@
 //! `posthaste pause` and `resume`: stop and restart publishing to a destination.
 
+use std::sync::Arc;
+
 use posthaste::internal::escape::printable;
+use posthaste::ops::Operations;
 use posthaste::{Admin, DestinationInfo, ErrorKind};
 use serde_json::{Value, json};
 
 use super::CommandFuture;
+use super::repair::author;
 use crate::config::{Configuration, nearest};
 use crate::confirm;
 use crate::failure::{Failure, diagnostic, note, warn};
@@ -50,8 +54,9 @@ Examples:
 
 pub(crate) const RESUME_HELP: &str = "\
 Relays continue within a second, in order per key. They also try failing destinations and targets \
-again at once, even after a Retry-After, and whether or not the destination was paused. A message that waits for its own \
-retry keeps waiting. Use `posthaste retry --state failed` to retry the failed ones.
+again at once, even after a Retry-After, and whether or not the destination was paused. That includes the messages \
+with the error for which the relays wait. Any other message that waits for its own retry keeps waiting. \
+Use `posthaste retry --state failed` to retry the failed ones.
 
 Examples:
   posthaste resume rabbit";
@@ -118,7 +123,7 @@ impl PauseCommand<'_> {
 
     /// Applies the command to every outbox. Fails if no outbox has the destination.
     async fn apply_all(&self, outboxes: &Outboxes, config: &Configuration) -> Result<Batch<Effect>, Failure> {
-        let work = async |outbox: &Outbox| self.apply(&*outbox.target.open().await?.admin).await;
+        let work = async |outbox: &Outbox| self.apply(&outbox.target.open().await?.admin).await;
         let effects = batch::run(outboxes, config, Missing::Report, work).await?;
         effects.print_failures("error");
         let applied = || effects.outcomes.iter().filter_map(|outcome| outcome.result.as_ref().ok());
@@ -130,7 +135,7 @@ impl PauseCommand<'_> {
         }
     }
 
-    async fn apply(&self, admin: &dyn Admin) -> Result<Effect, Failure> {
+    async fn apply(&self, admin: &Arc<dyn Admin>) -> Result<Effect, Failure> {
         if self.dry_run {
             let known = admin.stats(Some(1)).await?.destinations;
             let Some(destination) = known.iter().find(|it| it.name == self.destination) else {
@@ -151,7 +156,10 @@ impl PauseCommand<'_> {
             }
             changed => changed?,
         };
-        let backoff_ended = !self.paused && end_backoff(admin).await;
+        if !self.paused {
+            end_stored_waits(admin, self.destination).await;
+        }
+        let backoff_ended = !self.paused && end_backoff(&**admin).await;
         if backoff_ended {
             note_backoff_ended();
             if admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
@@ -215,6 +223,13 @@ impl PauseCommand<'_> {
         self.dry_run.then(|| json["dry_run"] = true.into());
         self.is_many.then(|| json["outboxes"] = entries.into());
         json
+    }
+}
+
+/// Retries the messages that the destination has told to wait. The command does not depend on it.
+async fn end_stored_waits(admin: &Arc<dyn Admin>, destination: &str) {
+    if let Err(error) = Operations::new(admin.clone()).end_stored_waits(destination, &author()).await {
+        warn(&format!("messages that got a Retry-After may keep waiting: {error}"));
     }
 }
 

@@ -204,7 +204,7 @@ async fn select(database: &Database, routes: Vec<Route>, repair: &Repair) -> Res
 }
 
 /// The operating system's user and host, for the messages' histories.
-fn author() -> String {
+pub(super) fn author() -> String {
     let user = whoami::username().unwrap_or_else(|_| "unknown".to_owned());
     match whoami::hostname() {
         Ok(host) => format!("{user}@{host}"),

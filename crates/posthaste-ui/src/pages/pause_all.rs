@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
 use posthaste::fan_out::COPIER;
+use posthaste::ops::Operations;
 use posthaste::{Admin, Clock, Error, ErrorKind, SystemClock};
 
 use super::action::read_only;
@@ -146,11 +147,15 @@ impl PauseAllRequest {
 
     /// Applies the change to one outbox. Returns whether the state changed, or `None` if the outbox does not use the
     /// destination.
-    async fn apply(self, admin: Arc<dyn Admin>) -> Result<Option<bool>, Error> {
+    async fn apply(self, admin: Arc<dyn Admin>, author: String) -> Result<Option<bool>, Error> {
         match admin.set_paused(&self.destination, self.paused).await {
             Ok(changed) => {
                 if !self.paused {
-                    // The destination is resumed even if this call fails.
+                    // The destination is resumed even if these calls fail.
+                    let operations = Operations::new(admin.clone());
+                    if let Err(error) = operations.end_stored_waits(&self.destination, &author).await {
+                        tracing::warn!(%error, "messages that got a Retry-After may keep waiting");
+                    }
                     _ = admin.end_backoff().await;
                 }
                 Ok(Some(changed))
@@ -168,8 +173,11 @@ impl PauseAllRequest {
     async fn apply_all(self, site: Arc<Site>, root: String, actor: Actor) -> Page {
         let change = self.change();
         let pause = self.clone();
+        let author = actor.author();
         let started_at = SystemClock.now();
-        let results = each::run(site.outboxes.members(), move |_, admin| pause.clone().apply(admin)).await;
+        let results =
+            each::run(site.outboxes.members(), move |_, admin| pause.clone().apply(admin, author.clone()))
+                .await;
         let mut rows = Vec::new();
         for (member, result) in &results {
             let (tone, label) = match result {

@@ -6,8 +6,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use posthaste::ops::{Cause, DeliveryState, Health, Operations, problems};
 use posthaste::{
     Admin, DestinationReport, DueRecords, Hold, Keys, Lane, LeaseRequest, ManualClock, MemoryStore, Message,
-    Outage, ReadRequest, RelayId, RelayReport, Scan, Store, TargetReport,
+    Outage, Outcome, Page, ReadRequest, RecordRef, RelayId, RelayReport, Scan, SettleRequest, Settlement,
+    State, Store, TargetReport,
 };
+use posthaste_ui::{Dashboard, Outbox, Outboxes};
 use tokio::time::sleep;
 
 use crate::support::{dashboard, enqueue, get, post};
@@ -54,7 +56,7 @@ async fn summary(store: &MemoryStore) -> (DeliveryState, Vec<String>) {
     (health.destinations[0].state, health.findings().into_iter().map(|finding| finding.summary).collect())
 }
 
-async fn revision(store: &MemoryStore) -> i64 {
+async fn read(store: &MemoryStore) -> Page {
     let request = ReadRequest {
         scans: vec![Scan { lane: Lane(0), after: None, until: None, due: DueRecords::All }],
         keys: Keys::Except(Vec::new()),
@@ -65,7 +67,11 @@ async fn revision(store: &MemoryStore) -> i64 {
         max_scanned: 1,
         name_blocked: false,
     };
-    store.read(&request).await.unwrap().reached[0].revision
+    store.read(&request).await.unwrap()
+}
+
+async fn revision(store: &MemoryStore) -> i64 {
+    read(store).await.reached[0].revision
 }
 
 fn store() -> (MemoryStore, ManualClock) {
@@ -227,4 +233,36 @@ async fn resume_and_retry_end_the_backoff_even_if_they_change_nothing() {
         assert_ne!(revision(&store).await, before, "{path}");
     }
     assert_eq!(get(&router, "/activity").await.body.matches("again now").count(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn resume_retries_a_message_that_got_a_retry_after() {
+    for is_for_all_outboxes in [false, true] {
+        let store = MemoryStore::new(1);
+        enqueue(&store, [Message::new("e")]);
+        let relay = Reporter::new("a");
+        let token = store.lease(&relay.0).await.unwrap().lanes[0].token;
+        let message = read(&store).await.records.remove(0);
+        let record = RecordRef { id: message.id, position: message.position, lane: message.lane, token };
+        let after = Duration::from_hours(1);
+        let outcome = Outcome::Retry { after, attempts: 0, error: "HTTP 429".to_owned() };
+        let settlements = vec![Settlement { record, outcome }];
+        store
+            .settle(&SettleRequest { relay: relay.0.relay, delete_processed: false, settlements })
+            .await
+            .unwrap();
+        let mut throttled = outage("HTTP 429");
+        throttled.retry_in = after;
+        relay.report(&store, |it| it.outage = Some(throttled)).await;
+
+        let outboxes = Outboxes::new();
+        outboxes.insert(Outbox::new("only", Arc::new(store.clone())));
+        let site =
+            if is_for_all_outboxes { Dashboard::many(outboxes).loopback_only() } else { dashboard(&store) };
+        let router = site.router().unwrap();
+        for (verb, state) in [("pause", State::Waiting), ("resume", State::Ready)] {
+            post(&router, &format!("/actions/{verb}?destination=default")).await;
+            assert_eq!(store.messages()[0].info.state, state, "{verb}, for all: {is_for_all_outboxes}");
+        }
+    }
 }

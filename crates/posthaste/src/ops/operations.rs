@@ -10,6 +10,7 @@ use super::explain::ranking::{self, BlockingKey, ErrorGroup, Ranking};
 use super::finding::Finding;
 use super::repair::plan::Plan;
 use super::repair::request::Repair;
+use super::repair::resume;
 use super::search::filter::Filter;
 use super::search::page::{self, Search, SearchPage};
 use super::search::reader::{Limits, Reader};
@@ -23,7 +24,7 @@ use crate::{Admin, Error, Key, MessageId, Route};
 ///
 /// They cover its [branches](crate::fan_out) too, so a message can appear once for each destination.
 ///
-/// Tables are read in short queries, so a result is not a snapshot. All methods only read and are cancel safe.
+/// Tables are read in short queries, so a result is not a snapshot. All documented methods only read and are cancel safe.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Operations {
@@ -164,6 +165,23 @@ impl Operations {
     pub async fn plan(&self, repair: &Repair, progress: impl FnMut(u64) + Send) -> Result<Plan, Error> {
         repair.filter.check()?;
         Plan::new(self.tables(&Filter::default()).await?, &self.routes, self.limits, repair, progress).await
+    }
+
+    /// Retries the messages that store a long wait of a destination or its targets, such as a `Retry-After`. Returns their
+    /// number. It finds them by the errors in the relays' reports, so call it before [`Admin::end_backoff`].
+    ///
+    /// # Errors
+    /// The store's error. Earlier batches stay applied.
+    #[doc(hidden)]
+    pub async fn end_stored_waits(&self, destination: &str, author: &str) -> Result<u64, Error> {
+        // Each table has its own reports. All are read first, because a retry also ends the relays' backoff.
+        let tables = Tables::new(self.admin.clone()).readable().await?;
+        let mut retried = 0;
+        for mut plan in resume::plans(&tables, destination, self.limits).await? {
+            plan.set_author(author);
+            retried += plan.apply_all().await?;
+        }
+        Ok(retried)
     }
 
     /// The addition that would speed up a search for the filter. It is only advice, so an error gives `None`.

@@ -154,6 +154,33 @@ fn resume_and_retry_end_a_retry_after() {
     }
 }
 
+#[matrix(sqlite, postgres, mysql)]
+fn resume_retries_the_messages_that_store_a_retry_after(fixture: &Fixture) {
+    let receiver = Receiver::new();
+    receiver.refuse("/limited", 429, Some(3600));
+    fixture.enqueue_one(&["--event-type", "limited"]);
+    let _relay = start(fixture, &receiver.url("/{event_type}"), &[]);
+    wait_for_destination(fixture, "waiting for an hour", |it| {
+        it["targets"][0]["retry_in_seconds"].as_u64() > Some(3_000)
+    });
+
+    let status = fixture.status();
+    let reason = status["destinations"][0]["targets"][0]["reason"].as_str().unwrap();
+    let [throttled, other] = [("throttled", reason), ("other", "HTTP 500")].map(|(event_type, error)| {
+        let id = fixture.enqueue_one(&["--event-type", event_type, "--delay", "1h"]);
+        fixture.sql(&format!("UPDATE outbox SET last_error = '{error}' WHERE event_type = '{event_type}'"));
+        id
+    });
+    let is_waiting = |id: &str| fixture.show(id)["state"] == "waiting";
+    fixture.ok(&["resume", "default", "--dry-run"]);
+    assert!(is_waiting(&throttled));
+
+    receiver.accept("/limited");
+    fixture.ok(&["resume", "default"]);
+    assert!(!is_waiting(&throttled) && is_waiting(&other));
+    fixture.wait_for_status("delivered", |_| receiver.requests().len() == 2);
+}
+
 #[test]
 fn the_grace_period_can_be_set_for_the_relay_and_for_a_destination() {
     let receiver = Receiver::new();

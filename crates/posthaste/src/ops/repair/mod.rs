@@ -2,5 +2,6 @@
 
 pub(super) mod plan;
 pub(super) mod request;
+pub(super) mod resume;
 mod selected;
 pub(super) mod shares;
