@@ -107,6 +107,37 @@ async fn an_outage_is_one_relays_only_if_another_delivers() {
 }
 
 #[tokio::test]
+async fn a_failure_is_not_dated_before_the_last_success_of_any_relay() {
+    // For each relay: how many messages it has published, and for how many minutes it has failed.
+    let cases = [
+        ([(0, 60), (5, 1)], "01:59 UTC: reason 1"),
+        ([(5, 1), (5, 60)], "01:59 UTC: reason 0"),
+        ([(5, 60), (0, 1)], "01:00 UTC: reason 0"),
+        ([(0, 1), (0, 60)], "01:00 UTC: reason 1"),
+    ];
+    for (relays, expected) in cases {
+        let (store, _) = store();
+        for (number, (published, minutes)) in relays.into_iter().enumerate() {
+            let mut failing = target("/x");
+            failing.outage = outage(&format!("reason {number}"));
+            failing.outage.duration = Duration::from_mins(minutes);
+            let fill = |report: &mut DestinationReport| {
+                report.published = published;
+                report.outage = Some(failing.outage.clone());
+                report.targets = vec![failing];
+            };
+            Reporter::new("relay").report(&store, fill).await;
+        }
+
+        let expected = [
+            format!("default unavailable since {expected}"),
+            format!("default has failed every message for /x since {expected}"),
+        ];
+        assert_eq!(summary(&store).await.1, expected, "{relays:?}");
+    }
+}
+
+#[tokio::test]
 async fn targets_are_merged_and_explain_names_them() {
     let (store, _) = store();
     enqueue(&store, [Message::new("e")]);

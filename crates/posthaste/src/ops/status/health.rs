@@ -1,5 +1,6 @@
 //! The state of each destination, combined from the reports of all live relays.
 
+use std::cmp::Reverse;
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
@@ -56,7 +57,7 @@ pub struct DestinationHealth {
     pub name: String,
     /// Its overall state.
     pub state: DeliveryState,
-    /// The longest outage, if no relay is known to deliver.
+    /// The outage, if no relay is known to deliver.
     pub outage: Option<Incident>,
     /// The relays that cannot deliver while another can, by name.
     pub failing_relays: Vec<(String, Incident)>,
@@ -348,9 +349,20 @@ fn attribute_outages(
         return (None, blamed);
     }
 
-    let incidents =
-        reports.iter().filter_map(|(_, age, report)| Some(Incident::new(report.outage.as_ref()?, *age, now)));
-    (incidents.min_by_key(|incident| incident.since), Vec::new())
+    let incidents = reports
+        .iter()
+        .filter_map(|(_, age, report)| Some((*report, Incident::new(report.outage.as_ref()?, *age, now))));
+    let first = incidents.min_by_key(|(report, incident)| precedence(report, incident));
+    (first.map(|(_, incident)| incident), Vec::new())
+}
+
+/// Orders the relays' accounts of one failure. The first is shown.
+///
+/// A relay that has published something may have succeeded until its own failure began, so the latest of those comes
+/// first. If there is none, the earliest does.
+fn precedence(report: &DestinationReport, incident: &Incident) -> (Reverse<Option<SystemTime>>, SystemTime) {
+    let delivered_until = (report.published > 0).then_some(incident.since);
+    (Reverse(delivered_until), incident.since)
 }
 
 impl DestinationHealth {
@@ -372,14 +384,16 @@ impl DestinationHealth {
         // If a relay delivers nothing while another does, its failing targets are not evidence against those targets.
         let with_targets =
             || (0..reports.len()).filter(|index| !blamed.contains(index)).map(|index| &reports[index]);
-        let mut targets = Vec::new();
-        for (_, age, report) in with_targets() {
-            targets.extend(
-                report.targets.iter().map(|it| (it.name.clone(), Incident::new(&it.outage, *age, now))),
+        let mut accounts = Vec::new();
+        for &(_, age, report) in with_targets() {
+            accounts.extend(
+                report.targets.iter().map(|it| (&it.name, report, Incident::new(&it.outage, age, now))),
             );
         }
-        targets.sort_by(|a, b| (&a.0, a.1.since).cmp(&(&b.0, b.1.since)));
-        targets.dedup_by(|a, b| a.0 == b.0);
+        accounts.sort_by_key(|(name, report, incident)| (*name, precedence(report, incident)));
+        accounts.dedup_by_key(|(name, ..)| *name);
+        let mut targets: Vec<_> =
+            accounts.into_iter().map(|(name, _, incident)| (name.clone(), incident)).collect();
         let failing_targets =
             with_targets().map(|(.., report)| report.failing_targets).fold(targets.len(), usize::max);
         targets.sort_by_key(|(_, incident)| incident.since);
