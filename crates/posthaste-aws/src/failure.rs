@@ -8,7 +8,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use aws_smithy_types::error::operation::BuildError;
-use posthaste::{FailureHint, FailureScope, PublishError};
+use posthaste::{FailureCause, FailureScope, PublishError};
 use posthaste_connect::cloud::{is_word, network_cause};
 
 use crate::http::ProxyFailure;
@@ -139,7 +139,7 @@ impl Refusal {
             name @ ("AccessDenied" | "AuthorizationError")
                 if name != "AccessDenied" || self.status.is_none() =>
             {
-                outage("access is denied").with_scope(FailureScope::Unknown).with_hint(FailureHint::Denied)
+                outage("access is denied").with_scope(FailureScope::Unknown).with_cause(FailureCause::Denied)
             }
             "AccessDenied" => outage("access is denied"),
             "QueueDoesNotExist" | "NonExistentQueue" | "NotFound" => {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use posthaste::dialect::checks::to_warning;
 use posthaste::{
-    BatchOutcome, Batching, FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
+    BatchOutcome, Batching, FailureCause, FailureClass, Finding, PublishError, Publisher, Record,
+    TraceAddress, async_trait,
 };
 use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::cloud::Session;
@@ -107,7 +108,7 @@ impl AwsPublisher {
             Some(server) => server.annotate(&reason),
             None => reason,
         };
-        PublishError::unavailable(reason).with_timeout()
+        PublishError::unavailable(reason).with_cause(FailureCause::Timeout)
     }
 
     /// Encodes the first records that fit in one request. Returns the entries of the valid records, and a list with one

@@ -27,7 +27,6 @@ mod endpoint;
 mod engine;
 #[doc(hidden)]
 pub mod files;
-mod grace;
 mod keywords;
 pub mod kind;
 mod lazy_connection;
@@ -63,7 +62,6 @@ pub use encoding::{decode_text, without_bom};
 pub use endpoint::Endpoint;
 pub use engine::Engine;
 pub use files::watch_file;
-pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;
 pub use overrides::Overrides;
 pub use parameters::{Parameters, choose};
@@ -73,7 +71,7 @@ pub use proxy::Proxy;
 #[doc(hidden)]
 pub use proxy::ProxyServer;
 pub use redact::{is_secret_name, redact, redact_url};
-pub use reload::{ReloadingPublisher, Unauthorized};
+pub use reload::ReloadingPublisher;
 pub use secret::Secret;
 #[doc(hidden)]
 pub use secret::watch_variable_or_home;

@@ -1,7 +1,6 @@
 //! A publisher that is replaced when its secret, URL or certificate files change.
 
 mod generations;
-mod refusals;
 mod watcher;
 
 use std::fmt;
@@ -14,7 +13,6 @@ use posthaste::{
 };
 
 use self::generations::Generations;
-pub use self::refusals::Unauthorized;
 use self::watcher::Watcher;
 use crate::files::Snapshot;
 
@@ -107,15 +105,15 @@ impl<P: Publisher> ReloadingPublisher<P> {
         let mut generation = self.generations.begin();
         let mut failures: Vec<(u64, BatchOutcome)> = Vec::new();
         loop {
-            let mut outcome = match request {
+            let outcome = match request {
                 Request::One(record) => generation.publisher.publish(record.clone()).await.into(),
                 Request::Batch(records) => generation.publisher.publish_batch(records).await,
             };
 
             let Some(watcher) = &self.watcher else { return outcome };
-            let Some(error) = total_failure(&mut outcome) else {
-                let newest = failures.iter_mut().max_by_key(|(number, _)| *number);
-                let refusal = newest.and_then(|(number, outcome)| Some((*number, &*total_failure(outcome)?)));
+            let Some(error) = total_failure(&outcome) else {
+                let newest = failures.iter().max_by_key(|(number, _)| *number);
+                let refusal = newest.and_then(|(number, outcome)| Some((*number, total_failure(outcome)?)));
                 self.generations.accepted(generation.number, refusal);
                 return outcome;
             };
@@ -143,21 +141,15 @@ impl<P: Publisher> ReloadingPublisher<P> {
     fn report(&self, mut failures: Vec<(u64, BatchOutcome)>) -> BatchOutcome {
         let preferred = self.generations.preferred().number;
         let index = failures.iter().position(|(number, _)| *number == preferred).unwrap_or(0);
-        let (_, mut outcome) = failures.swap_remove(index);
-        if let Some(error) = total_failure(&mut outcome) {
-            self.generations.failed(error);
-        }
-        outcome
+        failures.swap_remove(index).1
     }
 }
 
 /// The first error, unless a record was accepted.
-fn total_failure(outcome: &mut BatchOutcome) -> Option<&mut PublishError> {
+fn total_failure(outcome: &BatchOutcome) -> Option<&PublishError> {
     match outcome {
         BatchOutcome::Failed(error) => Some(error),
-        BatchOutcome::Each(results) if results.iter().all(Result::is_err) => {
-            results.first_mut()?.as_mut().err()
-        }
+        BatchOutcome::Each(results) if results.iter().all(Result::is_err) => results.first()?.as_ref().err(),
         _ => None,
     }
 }

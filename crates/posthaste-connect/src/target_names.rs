@@ -1,7 +1,7 @@
 //! Names the targets of a template. The name omits the record's key, so that a URL path or a routing key that fails for
 //! all keys counts as one failing target.
 
-use posthaste::{FailureClass, FailureScope, PublishError, Record};
+use posthaste::{PublishError, Record};
 
 use crate::Template;
 
@@ -30,14 +30,8 @@ impl TargetNames {
         self.template.as_literal().is_none().then(|| template.render_with(record, self.escape).ok())?
     }
 
-    /// Limits an error to the record's own address within its target. A timeout still applies to the whole target,
-    /// because trying each address would occupy the publish slots for too long.
-    pub fn confine(&self, error: PublishError, record: &Record) -> PublishError {
-        let is_timeout =
-            (error.class(), error.scope()) == (FailureClass::Unavailable, Some(FailureScope::Unknown));
-        if !self.has_key() || is_timeout || error.scope().is_none() {
-            return error;
-        }
-        self.template.render_with(record, self.escape).into_iter().fold(error, PublishError::with_key_target)
+    /// Limits an error to the record's own address within its target.
+    pub fn confine(&self, error: PublishError) -> PublishError {
+        if self.has_key() { error.confined_to_key() } else { error }
     }
 }

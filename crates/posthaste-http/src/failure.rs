@@ -4,10 +4,10 @@ use std::error::Error;
 use std::io;
 use std::time::{Duration, SystemTime};
 
-use posthaste::FailureHint::Denied;
+use posthaste::FailureCause::Denied;
 use posthaste::FailureScope::{Target, Unknown};
 use posthaste::PublishError;
-use posthaste_connect::{ProxyServer, Unauthorized, is_tls_error};
+use posthaste_connect::{ProxyServer, is_tls_error};
 use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
 use reqwest::{Response, StatusCode};
 
@@ -29,7 +29,7 @@ pub(crate) fn check_status(
     let code = status.as_u16();
     let reason = forwarder.map_or_else(|| status_text(status), |proxy| proxy.annotate(&status_text(status)));
     let delay = retry_after(response.headers(), now);
-    let denied = |reason: String| PublishError::failed(reason).with_scope(Unknown).with_hint(Denied);
+    let denied = |reason: String| PublishError::failed(reason).with_scope(Unknown).with_cause(Denied);
     let error = match code {
         407 if forwarder.is_some() => PublishError::unavailable(reason),
         429 => PublishError::throttled(delay, reason).with_scope(Target),
@@ -40,8 +40,7 @@ pub(crate) fn check_status(
             PublishError::throttled(delay, reason).with_scope(Unknown)
         }
         _ if unavailable.contains(&code) => PublishError::unavailable(reason).with_scope(Unknown),
-        401 => denied(reason).with_source(Unauthorized::default()),
-        403..=405 | 410 | 501 => denied(reason),
+        401 | 403..=405 | 410 | 501 => denied(reason),
         413 if delay.is_none() => PublishError::rejected(reason),
         300..=399 => denied(format!("{reason}; redirects are not followed")),
         // Even 400 need not concern the message: some receivers answer a wrong signature with it.

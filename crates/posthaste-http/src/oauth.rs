@@ -5,7 +5,7 @@ mod options;
 
 use std::sync::Arc;
 
-use posthaste::PublishError;
+use posthaste::{FailureCause, PublishError};
 use posthaste_connect::Secret;
 use posthaste_connect::credentials::Cache;
 use reqwest::RequestBuilder;
@@ -29,7 +29,9 @@ impl Tokens {
 
     /// The error for a publish that timed out, if publishes are waiting for a token.
     pub(crate) fn timeout_error(&self) -> Option<PublishError> {
-        self.cache.is_waiting().then(|| PublishError::unavailable(self.endpoint.timed_out()).with_timeout())
+        self.cache
+            .is_waiting()
+            .then(|| PublishError::unavailable(self.endpoint.timed_out()).with_cause(FailureCause::Timeout))
     }
 }
 

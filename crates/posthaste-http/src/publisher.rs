@@ -119,7 +119,7 @@ impl HttpPublisher {
         let record = &*self.0.options.overrides.apply(record)?;
         let request = self.request(record)?;
         let response = self.post(request).await?;
-        self.check(response, record).await
+        self.check(response).await
     }
 
     /// The request for one record. Returns `None` if the record is invalid, or if the publisher uses OAuth or batches.
@@ -156,7 +156,7 @@ impl HttpPublisher {
             let headers = headers.for_batch(&first, &id, body.as_bytes(), SystemClock.now())?;
             let request = self.0.transport.post_with_headers(url, headers).body(body);
             let response = self.post(request).await?;
-            self.check(response, &first).await
+            self.check(response).await
         };
 
         match post.await {
@@ -206,7 +206,7 @@ impl HttpPublisher {
         self.0.transport.send(request).await.map_err(|error| self.0.transport.classify(error))
     }
 
-    async fn check(&self, response: Response, first: &Record) -> Result<(), PublishError> {
+    async fn check(&self, response: Response) -> Result<(), PublishError> {
         let Inner { options, transport, target, .. } = &*self.0;
         let result = failure::check_status(
             &response,
@@ -223,7 +223,7 @@ impl HttpPublisher {
         if let Some(excerpt) = excerpt.as_deref() {
             error = error.with_detail(excerpt);
         }
-        Err(target.names.confine(error, first))
+        Err(target.names.confine(error))
     }
 }
 

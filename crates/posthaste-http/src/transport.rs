@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use posthaste::{Error, FailureScope, PublishError};
+use posthaste::{Error, FailureCause, FailureScope, PublishError};
 use posthaste_connect::addresses::{AddressOrder, ConnectError};
 use posthaste_connect::{Proxy, ProxyServer, Tls, TlsOptions, install_default_provider, invalid};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -122,7 +122,8 @@ impl Transport {
             Ok(()) => Ok(()),
             Err(ConnectError::Unreachable(error) | ConnectError::Handshake(error)) => Err(self.outage(error)),
             Err(ConnectError::TimedOut) => {
-                Err(PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT)).with_timeout())
+                Err(PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT))
+                    .with_cause(FailureCause::Timeout))
             }
         }
     }
@@ -143,21 +144,23 @@ impl Transport {
     /// fault of the request itself.
     pub(crate) fn classify(&self, error: reqwest::Error) -> PublishError {
         match (error.is_connect(), error.is_timeout()) {
-            (true, true) => {
-                PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT)).with_timeout()
-            }
+            (true, true) => PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT))
+                .with_cause(FailureCause::Timeout),
             (false, true) => self.timed_out(),
             (true, false) => self.outage(error.without_url()),
             // With TLS 1.3, a server refuses a client certificate after the client has finished its handshake.
             (false, false) if failure::is_tls_failure(&error) => self.outage(error.without_url()),
             // The request was sent, so the failure may be its own fault.
-            (false, false) => self.outage(error.without_url()).with_scope(FailureScope::Unknown),
+            (false, false) => self
+                .outage(error.without_url())
+                .with_cause(FailureCause::Disconnected)
+                .with_scope(FailureScope::Unknown),
         }
     }
 
     pub(crate) fn timed_out(&self) -> PublishError {
         PublishError::unavailable(self.annotate(failure::TIMED_OUT))
-            .with_timeout()
+            .with_cause(FailureCause::Timeout)
             .with_scope(FailureScope::Unknown)
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{Finding, PublishError};
+use posthaste::{FailureCause, Finding, PublishError};
 use rdkafka::ClientConfig;
 use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::producer::Producer as _;
@@ -55,7 +55,7 @@ async fn wait_for_id(producer: &Producer, deadline: Instant) -> Result<(), Publi
         }
         if Instant::now() >= deadline {
             let reason = "timed out waiting for Kafka to assign an id to the idempotent producer";
-            return Err(PublishError::unavailable(reason).with_timeout());
+            return Err(PublishError::unavailable(reason).with_cause(FailureCause::Timeout));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -4,7 +4,7 @@ use std::ffi::{CString, c_char};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
-use posthaste::{Clock, PublishError, SystemClock};
+use posthaste::{Clock, FailureCause, PublishError, SystemClock};
 use posthaste_connect::Secret;
 use posthaste_connect::credentials::Cache;
 use rdkafka::bindings::{rd_kafka_oauthbearer_set_token, rd_kafka_resp_err_t};
@@ -34,7 +34,8 @@ impl Login {
     }
 
     pub(crate) fn timed_out() -> PublishError {
-        PublishError::unavailable("timed out waiting for the source of Kafka's token").with_timeout()
+        PublishError::unavailable("timed out waiting for the source of Kafka's token")
+            .with_cause(FailureCause::Timeout)
     }
 
     /// Gives a producer every new token. An idle producer needs them too, because a broker can ask it to log in again at any

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::FailureScope::Unknown;
-use posthaste::{FailureHint, Finding, PublishError, Publisher, Record, TraceAddress, async_trait};
+use posthaste::{FailureCause, Finding, PublishError, Publisher, Record, TraceAddress, async_trait};
 use posthaste_connect::{Host, LazyConnection, UnroutablePolicy};
 use rdkafka::ClientConfig;
 use rdkafka::error::RDKafkaErrorCode as Code;
@@ -25,8 +25,6 @@ const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const METADATA_MAX_AGE: Duration = Duration::from_mins(1);
 /// How often it is looked up while a record for it is delayed or its partition is offline.
 const METADATA_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a policy violation may mean an exceeded quota, as it does on Azure Event Hubs.
-const QUOTA_PERIOD: Duration = Duration::from_mins(2);
 
 const NO_LEADER: &str = "no leader (the partition is offline)";
 
@@ -223,9 +221,8 @@ impl KafkaPublisher {
             Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => {
                 PublishError::rejected(format!("message too large for topic {topic:?}"))
             }
-            Code::InvalidRecord | Code::InvalidMessage => refused(),
+            Code::InvalidRecord | Code::InvalidMessage | Code::PolicyViolation => refused(),
             Code::InvalidTopic if self.0.options.mapping.topic.as_literal().is_none() => refused(),
-            Code::PolicyViolation => refused().with_hint(FailureHint::Quota(QUOTA_PERIOD)),
             Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
                 unroutable(format!("topic {topic:?} does not exist"))
             }
@@ -254,7 +251,7 @@ impl KafkaPublisher {
         }
         let partition = route.partition().map_or_default(|partition| format!(", partition {partition}"));
         let reason = format!("timed out waiting for the leader of Kafka topic {:?}{partition}", route.name);
-        self.unavailable(reason).with_scope(Unknown).with_timeout()
+        self.unavailable(reason).with_scope(Unknown).with_cause(FailureCause::Timeout)
     }
 
     fn unavailable(&self, reason: String) -> PublishError {
@@ -334,7 +331,7 @@ impl Publisher for KafkaPublisher {
         if self.0.login.as_ref().is_some_and(|login| login.tokens.is_waiting()) {
             return Login::timed_out();
         }
-        self.unavailable("timed out waiting for Kafka".into()).with_timeout()
+        self.unavailable("timed out waiting for Kafka".into()).with_cause(FailureCause::Timeout)
     }
 }
 

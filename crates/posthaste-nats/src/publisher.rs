@@ -9,7 +9,9 @@ use async_nats::jetstream::publish::PublishAck;
 use async_nats::jetstream::response::Response;
 use async_nats::jetstream::{self, ErrorCode};
 use posthaste::FailureScope::{Target, Unknown};
-use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait};
+use posthaste::{
+    FailureCause, FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
+};
 use posthaste_connect::{Host, LazyConnection, TargetNames, UnroutablePolicy};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -178,7 +180,7 @@ impl Publisher for NatsPublisher {
             Ok(result) => result,
             Err(_) if connection.is_connected() => {
                 let reason = format!("timed out waiting for NATS to acknowledge subject {subject:?}");
-                Err(PublishError::unavailable(reason).with_scope(Unknown).with_timeout())
+                Err(PublishError::unavailable(reason).with_scope(Unknown).with_cause(FailureCause::Timeout))
             }
             Err(_) => Err(self.timeout_error()),
         };
@@ -186,7 +188,7 @@ impl Publisher for NatsPublisher {
         if result.as_ref().is_err_and(|error| error.class() == FailureClass::Unavailable) {
             connection.discard_if_old();
         }
-        result.map_err(|error| self.0.targets.confine(error, &record))
+        result.map_err(|error| self.0.targets.confine(error))
     }
 
     fn target(&self, record: &Record) -> Option<String> {
@@ -231,7 +233,7 @@ impl Publisher for NatsPublisher {
     }
 
     fn timeout_error(&self) -> PublishError {
-        PublishError::unavailable("timed out waiting for NATS").with_timeout()
+        PublishError::unavailable("timed out waiting for NATS").with_cause(FailureCause::Timeout)
     }
 }
 

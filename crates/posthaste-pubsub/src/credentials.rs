@@ -9,7 +9,7 @@ use google_cloud_auth::credentials::{
     Builder, CacheableResource, Credentials, external_account, external_account_authorized_user,
     impersonated, service_account, user_account,
 };
-use posthaste::PublishError;
+use posthaste::{FailureCause, PublishError};
 use posthaste_connect::cloud::credentials_timeout;
 use posthaste_connect::credentials::{Cache, Grant};
 use posthaste_connect::{Secret, install_default_provider};
@@ -88,7 +88,7 @@ impl Login {
     }
 
     fn timed_out(&self) -> PublishError {
-        PublishError::unavailable(format!("{TIMED_OUT}{}", self.hint)).with_timeout()
+        PublishError::unavailable(format!("{TIMED_OUT}{}", self.hint)).with_cause(FailureCause::Timeout)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
+    BatchOutcome, Batching, FailureCause, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
 };
 use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::cloud::Session;
@@ -167,7 +167,7 @@ impl Publisher for PubSubPublisher {
             Ok(Some(proxy)) => proxy.annotate(reason),
             _ => reason.to_owned(),
         };
-        PublishError::unavailable(reason).with_timeout()
+        PublishError::unavailable(reason).with_cause(FailureCause::Timeout)
     }
 
     fn latency_limit(&self) -> Option<Duration> {

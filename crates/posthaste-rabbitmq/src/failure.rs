@@ -3,7 +3,7 @@
 use std::io;
 
 use lapin::ErrorKind;
-use posthaste::{FailureClass, PublishError};
+use posthaste::{FailureCause, FailureClass, PublishError};
 
 /// A reason why the destination is unavailable.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ impl Fault {
     /// The error for a record that did not cause the fault.
     pub(crate) fn unavailable(&self) -> PublishError {
         let error = PublishError::unavailable(self.reason);
-        let error = if self.is_timeout { error.with_timeout() } else { error };
+        let error = if self.is_timeout { error.with_cause(FailureCause::Timeout) } else { error };
         match &self.source {
             Some(source) => error.with_source(source.clone()),
             None => error,

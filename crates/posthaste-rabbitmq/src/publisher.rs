@@ -173,7 +173,7 @@ impl Publisher for RabbitPublisher {
             Ok(Ok(())) => Ok(()),
             Ok(Err(refusal)) => {
                 let error = refusal.classify(&record, self.0.unroutable_grace);
-                Err(self.0.targets.confine(error, &record))
+                Err(self.0.targets.confine(error))
             }
             Err(_elapsed) => Err(self.timeout_error()),
         }

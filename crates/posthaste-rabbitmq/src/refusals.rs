@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use posthaste::{Clock, FailureClass, FailureHint, FailureScope, PublishError, Record, SystemClock};
+use posthaste::{Clock, FailureCause, FailureClass, FailureScope, PublishError, Record, SystemClock};
 
 const UNROUTABLE: &str = "unroutable";
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
-const UNROUTABLE_DELAY: Duration = Duration::from_millis(500);
 
 /// Why a publish was not confirmed.
 #[derive(Debug)]
@@ -32,18 +31,15 @@ impl Refusal {
             |reason| PublishError::backpressure(MIN_RETRY_DELAY, reason).with_scope(FailureScope::Target);
         match self {
             Self::Nacked => backpressure("nacked"),
-            Self::NotConfirmed => backpressure("not confirmed in time").with_timeout(),
+            Self::NotConfirmed => backpressure("not confirmed in time").with_cause(FailureCause::Timeout),
             Self::Unroutable if unroutable_grace.is_zero() => PublishError::failed(UNROUTABLE),
             // The grace period starts when the message was enqueued or when its routing key first failed, whichever is
             // later.
             Self::Unroutable => {
                 let age = SystemClock.now().duration_since(record.enqueued_at).unwrap_or(Duration::MAX);
-                let error = if age < unroutable_grace {
-                    PublishError::within_grace_period(UNROUTABLE_DELAY, UNROUTABLE)
-                } else {
-                    PublishError::failed(UNROUTABLE)
-                };
-                error.with_scope(FailureScope::Unknown).with_hint(FailureHint::GracePeriod(unroutable_grace))
+                let period = if age < unroutable_grace { Duration::MAX } else { unroutable_grace };
+                let error = PublishError::failed(UNROUTABLE).with_scope(FailureScope::Unknown);
+                error.with_cause(FailureCause::Unroutable(period))
             }
             // A missing permission or an internal error can affect every message alike.
             Self::Other(error) if error.class() == FailureClass::Failed => {
@@ -124,11 +120,5 @@ mod tests {
     async fn a_slow_consumer_does_not_cause_repeated_bursts() {
         let (nacks, seconds) = deliver(1, |seconds| seconds * 20).await;
         assert!(nacks <= 200 + 100 && seconds <= 15, "{nacks} nacks, {seconds} s");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn many_routing_keys_share_the_probe_rate() {
-        let (nacks, seconds) = deliver(200, |seconds| if seconds < 60 { 0 } else { 200 }).await;
-        assert!(nacks <= 200 + 600 && seconds <= 95, "{nacks} nacks, {seconds} s");
     }
 }

@@ -4,7 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use posthaste::{
-    BatchKeys, BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
+    BatchKeys, BatchOutcome, Batching, FailureCause, Finding, PublishError, Publisher, Record, TraceAddress,
+    async_trait,
 };
 use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
@@ -206,7 +207,7 @@ impl Publisher for RedisPublisher {
     }
 
     fn timeout_error(&self) -> PublishError {
-        PublishError::unavailable("timed out waiting for Redis").with_timeout()
+        PublishError::unavailable("timed out waiting for Redis").with_cause(FailureCause::Timeout)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use posthaste::PublishError;
+use posthaste::{FailureCause, PublishError};
 use tokio::sync::Mutex;
 
 #[derive(Default)]
@@ -65,7 +65,7 @@ impl Replication {
         if !last.is_success() {
             let Outcome { required, acknowledged } = *last;
             let reason = format!("WAIT timed out: {acknowledged} of {required} Redis replicas acknowledged");
-            return Err(PublishError::unavailable(reason).with_timeout());
+            return Err(PublishError::unavailable(reason).with_cause(FailureCause::Timeout));
         }
         Ok(())
     }

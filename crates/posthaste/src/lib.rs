@@ -185,8 +185,8 @@ pub use memory::{BlockingMemoryTransaction, MemoryStore, MemoryTransaction};
 pub use message::{Due, JSON, Message};
 pub use outbox::{Inbox, Outbox, OutboxTransaction, Pending};
 pub use publisher::{
-    BatchKeys, BatchOutcome, Batching, FailureClass, FailureHint, FailureScope, PublishBatchFn, PublishError,
-    PublishFn, Publisher, PublisherLimits, TraceAddress, publish_batch_fn, publish_fn,
+    BatchKeys, BatchOutcome, Batching, FailureCause, FailureClass, FailureScope, PublishBatchFn,
+    PublishError, PublishFn, Publisher, PublisherLimits, TraceAddress, publish_batch_fn, publish_fn,
 };
 pub use record::{Key, Lane, Position, Record};
 #[doc(hidden)]

@@ -105,7 +105,9 @@ const HOUR: Duration = Duration::from_hours(1);
 fn store_with_errors(errors: &[&str], clock: &ManualClock) -> MemoryStore {
     let store = MemoryStore::new(1).with_clock(clock.clone());
     let mut transaction = store.begin();
-    transaction.enqueue_all(&errors.iter().copied().map(Message::new).collect::<Vec<_>>()).unwrap();
+    transaction
+        .enqueue_all(&errors.iter().copied().map(Message::new).collect::<Vec<_>>())
+        .expect("the store works");
     transaction.commit();
     store
 }
@@ -130,15 +132,18 @@ async fn fail_and_report(store: &dyn Store, name: &str, waits: &[(&str, Duration
     report.destinations.push(destination);
 
     let lease = LeaseRequest::new(RelayId::random(), HOUR);
-    let lanes = store.renew(&lease, &report).await.unwrap().lanes;
-    for record in store.read(&read_request(1, 10, 1_000)).await.unwrap().records {
+    let lanes = store.renew(&lease, &report).await.expect("the store works").lanes;
+    for record in store.read(&read_request(1, 10, 1_000)).await.expect("the store works").records {
         let outcome = Outcome::Retry { after: HOUR, attempts: 0, error: record.event_type.clone() };
-        store.settle(&settle_request(lease.relay, &lanes, [&record], &outcome)).await.unwrap();
+        store
+            .settle(&settle_request(lease.relay, &lanes, [&record], &outcome))
+            .await
+            .expect("the store works");
     }
 }
 
 async fn due(store: &dyn Store) -> Vec<String> {
-    let records = store.read(&read_request(1, 10, 1_000)).await.unwrap().records;
+    let records = store.read(&read_request(1, 10, 1_000)).await.expect("the store works").records;
     records.into_iter().map(|record| record.event_type).collect()
 }
 

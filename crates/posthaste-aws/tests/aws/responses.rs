@@ -116,8 +116,8 @@ async fn a_denial_of_sns_may_concern_a_single_message() {
     {
         let error = assert_fails(&publisher, record("r"), Unavailable, "access is denied").await;
         assert_eq!(
-            (error.scope(), error.hint()),
-            (Some(FailureScope::Unknown), Some(posthaste::FailureHint::Denied))
+            (error.scope(), error.cause()),
+            (Some(FailureScope::Unknown), posthaste::FailureCause::Denied)
         );
     }
 }

@@ -8,7 +8,7 @@ use posthaste::{Admin, DestinationInfo, ErrorKind};
 use serde_json::{Value, json};
 
 use super::CommandFuture;
-use super::repair::author;
+use super::author::author;
 use crate::config::{Configuration, nearest};
 use crate::confirm;
 use crate::failure::{Failure, diagnostic, note, warn};

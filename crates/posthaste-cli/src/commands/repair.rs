@@ -17,6 +17,7 @@ pub(super) use self::options::Options;
 use self::report::Job;
 use self::report::Report;
 use super::CommandFuture;
+use super::author::author;
 use super::filter::{self, FilterArgs};
 use super::message;
 use crate::config::Configuration;
@@ -201,15 +202,6 @@ async fn select(database: &Database, routes: Vec<Route>, repair: &Repair) -> Res
     let mut plan = plan?;
     plan.set_author(author());
     Ok(plan)
-}
-
-/// The operating system's user and host, for the messages' histories.
-pub(super) fn author() -> String {
-    let user = whoami::username().unwrap_or_else(|_| "unknown".to_owned());
-    match whoami::hostname() {
-        Ok(host) => format!("{user}@{host}"),
-        Err(_) => user,
-    }
 }
 
 /// The name and the report of each outbox in which messages match.

@@ -8,8 +8,8 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::SdkTracer;
 use posthaste::internal::traceparent::TraceParent;
 use posthaste::{
-    BatchOutcome, Batching, Clock, Error, FailureClass, Finding, PublishError, Publisher, PublisherLimits,
-    Record, SystemClock, TraceAddress, async_trait,
+    BatchOutcome, Batching, Clock, Error, FailureCause, FailureClass, Finding, PublishError, Publisher,
+    PublisherLimits, Record, SystemClock, TraceAddress, async_trait,
 };
 use posthaste_connect::redact;
 use tokio::time::Instant;
@@ -229,7 +229,7 @@ fn parent_of(record: &Record) -> Option<SpanContext> {
 
 fn error_type(error: &PublishError) -> &'static str {
     match error.class() {
-        _ if error.is_timeout() => "timeout",
+        _ if error.cause() == FailureCause::Timeout => "timeout",
         FailureClass::Unavailable => "unavailable",
         FailureClass::Throttled { .. } => "throttled",
         FailureClass::Failed => "failed",

@@ -10,8 +10,6 @@ use std::time::Duration;
 use posthaste::{PublishError, Publisher};
 use tokio::time::Instant;
 
-use super::refusals::expect_rotation;
-
 /// The oldest publisher, which is the last one known to work, and the two newest.
 const MAX_GENERATIONS: usize = 3;
 /// While the newest publisher fails and an older one works, one publish tries the newest this often.
@@ -33,8 +31,6 @@ struct State<P> {
     changed_files: String,
     /// Set while the oldest publisher is the fallback for a newest one that fails.
     next_trial: Option<Instant>,
-    /// Something was accepted or a file has changed. Until then, a refusal suggests a wrong configuration.
-    may_rotate: bool,
 }
 
 impl<P> Generation<P> {
@@ -60,7 +56,6 @@ impl<P> Generations<P> {
             retired: Vec::new(),
             changed_files: String::new(),
             next_trial: None,
-            may_rotate: false,
         }))
     }
 
@@ -103,11 +98,6 @@ impl<P> Generations<P> {
         self.lock().retired.extract_if(.., is_unused).collect()
     }
 
-    /// Notes that the files have changed, whether or not they are valid.
-    pub(super) fn files_changed(&self) {
-        self.lock().may_rotate = true;
-    }
-
     pub(super) fn add(&self, created: P, changed_files: String)
     where
         P: Publisher,
@@ -139,7 +129,6 @@ impl<P> Generations<P> {
     /// Records a success of generation `number`. `refusal` is the newest generation that the same publish failed with.
     pub(super) fn accepted(&self, number: u64, refusal: Option<(u64, &PublishError)>) {
         let state = &mut *self.lock();
-        state.may_rotate = true;
         let Some(index) = state.in_use.iter().position(|it| it.number == number) else { return };
         state.retired.extend(state.in_use.drain(..index));
         let files = &state.changed_files;
@@ -153,13 +142,6 @@ impl<P> Generations<P> {
             let reason = error.reason();
             tracing::warn!(%files, reason, "publishing fails with the reloaded files; using their previous contents");
             state.next_trial = Some(Instant::now() + TRIAL_INTERVAL);
-        }
-    }
-
-    /// Records that a publish failed with every publisher, and may reclassify its error.
-    pub(super) fn failed(&self, error: &mut PublishError) {
-        if self.lock().may_rotate {
-            expect_rotation(error);
         }
     }
 }

@@ -98,7 +98,6 @@ impl<P: Publisher> Task<P> {
             if previous.as_ref() == Some(&files) {
                 return previous;
             }
-            self.generations.files_changed();
             previous = Some(files);
             sleep(interval).await;
         }

@@ -10,7 +10,7 @@ use posthaste::{
     BatchKeys, BatchOutcome, Batching, FailureClass, FailureScope, MemoryStore, PublishError, Publisher,
     Record, async_trait,
 };
-use posthaste_connect::{ReloadingPublisher, Secret, Tls, TlsOptions, Unauthorized, watch_file};
+use posthaste_connect::{ReloadingPublisher, Secret, Tls, TlsOptions, watch_file};
 use posthaste_testkit::record;
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -41,9 +41,7 @@ impl Publisher for Client {
         if server.valid.contains(&&*self.token) && record.payload.as_deref() != Some(b"forbidden") {
             return Ok(());
         }
-        Err(PublishError::failed("401")
-            .with_scope(FailureScope::Unknown)
-            .with_source(Unauthorized::default()))
+        Err(PublishError::failed("401").with_scope(FailureScope::Unknown))
     }
 
     fn batching(&self) -> Option<Batching> {
@@ -112,10 +110,6 @@ impl Fixture {
         self.server.lock().unwrap().requests.clear();
         self.publisher.publish(record("r").into()).await.unwrap();
         self.server.lock().unwrap().requests.clone()
-    }
-
-    async fn failure(&self, payload: &'static str) -> FailureClass {
-        self.publisher.publish(record(payload).into()).await.unwrap_err().class()
     }
 }
 
@@ -216,15 +210,6 @@ async fn the_previous_value_is_the_fallback_until_the_new_one_is_accepted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_credentials_that_have_worked_can_be_rotating() {
-    let fixture = Fixture::new(&[]);
-    assert_eq!(fixture.failure("r").await, Failed, "they have never worked");
-    fixture.accept(&["one"]);
-    fixture.publish().await;
-    assert_eq!(fixture.failure("forbidden").await, Unavailable);
-}
-
-#[tokio::test(start_paused = true)]
 async fn late_confirmations_do_not_make_a_rotation_count_attempts() {
     let directory = tempfile::tempdir().unwrap();
     let (path, valid) = (directory.path().join("token"), Arc::new(Mutex::new("one")));
@@ -237,14 +222,14 @@ async fn late_confirmations_do_not_make_a_rotation_count_attempts() {
             let refusal = PublishError::failed("401").with_scope(FailureScope::Unknown);
             async move {
                 if !is_valid {
-                    return Err(refusal.with_source(Unauthorized::default()));
+                    return Err(refusal);
                 }
                 sleep(Duration::from_millis(record.event_type.parse().unwrap())).await;
                 Ok(())
             }
         }))
     });
-    let store = Arc::new(MemoryStore::new(1));
+    let store = Arc::new(MemoryStore::new(1).with_clock(posthaste_testkit::VirtualClock::start()));
     let enqueue = |latencies: &[u32]| {
         let mut transaction = store.begin();
         for millis in latencies {
@@ -254,11 +239,7 @@ async fn late_confirmations_do_not_make_a_rotation_count_attempts() {
     };
     enqueue(&[0, 1_500, 2_000, 3_000, 4_000, 5_000, 6_000]);
     let relay = posthaste::Relay::recommended(store.clone()).publisher(publisher.unwrap());
-    let relay = relay
-        .retry(posthaste::RetryPolicy::default().max_attempts(1))
-        .grace_period(Duration::ZERO)
-        .build()
-        .unwrap();
+    let relay = relay.retry(posthaste::RetryPolicy::default().max_attempts(1)).build().unwrap();
     let rotate = async {
         sleep(Duration::from_secs(1)).await;
         *valid.lock().unwrap() = "two";

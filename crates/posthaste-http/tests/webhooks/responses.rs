@@ -171,17 +171,14 @@ async fn an_error_quotes_the_start_of_its_body_only_on_request() {
 }
 
 #[tokio::test]
-async fn a_target_leaves_out_the_key_and_a_refusal_names_it() {
+async fn a_target_leaves_out_the_key_and_a_refusal_is_confined_to_it() {
     let receiver = Receiver::new();
     let mut record = with_headers(&[("reply-status", "404")]);
     (record.event_type, record.aggregate) = ("paid".into(), posthaste::Key::new("order", "7\n"));
     let options = HttpOptions::new(receiver.url("/{event_type}/{aggregate_id}"));
     assert_eq!(publisher(options.clone()).target(&record).unwrap(), "/paid/{aggregate_id}");
     let error = publish(options.clone(), record).await.unwrap_err();
-    assert_eq!(
-        (error.key_target(), error.hint()),
-        (Some("/paid/7%0A"), Some(posthaste::FailureHint::Denied))
-    );
+    assert_eq!((error.is_confined_to_key(), error.cause()), (true, posthaste::FailureCause::Denied));
 
     // A request has one URL.
     assert_eq!(publisher(options.batch_size(9)).batching().unwrap().keys, posthaste::BatchKeys::OneRun);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use krafka::error::ErrorCode;
 use krafka::testing::{ApiKey, Control};
 use posthaste::FailureClass::{Failed, Rejected, Unavailable};
-use posthaste::{FailureHint, FailureScope, Publisher};
+use posthaste::{FailureScope, Publisher};
 use posthaste_testkit::broker::{
     Broker, BrokerFixture, SHORT_TIMEOUT, assert_fails, assert_recovers, eventually, with_event_type,
     with_header, with_size,
@@ -122,18 +122,13 @@ async fn the_producer_is_replaced_after_a_fatal_error() {
 
 #[tokio::test]
 async fn a_refusal_that_the_topic_can_cause_is_judged_by_the_other_messages() {
-    for (code, may_be_quota) in [
-        (ErrorCode::InvalidRecord, false),
-        (ErrorCode::InvalidTopic, false),
-        (ErrorCode::PolicyViolation, true),
-    ] {
+    for code in [ErrorCode::InvalidRecord, ErrorCode::InvalidTopic, ErrorCode::PolicyViolation] {
         let server = Server::start().await;
         server.broker.on(ApiKey::Produce, move |_| Control::Error(code));
         let publisher = publisher(&server.url("topic={event_type}"));
 
         let error = assert_fails(&publisher, with_event_type("events"), Failed, "refused the message").await;
         assert_eq!(error.scope(), Some(FailureScope::Unknown), "{code:?}");
-        assert_eq!(matches!(error.hint(), Some(FailureHint::Quota(_))), may_be_quota, "{code:?}");
     }
 }
 

@@ -75,7 +75,7 @@ pub(crate) fn publisher(url: &str) -> NatsPublisher {
 pub(crate) async fn assert_waits(publisher: &NatsPublisher, record: Record) -> String {
     let error = publisher.publish(record.into()).await.unwrap_err();
     let is_counted = matches!(error.class(), FailureClass::Failed | FailureClass::Rejected)
-        && error.uncounted_retry(Duration::ZERO).is_none();
+        && error.backpressure_delay().is_none();
     assert!(!is_counted, "{error:?}");
     error.reason().to_owned()
 }

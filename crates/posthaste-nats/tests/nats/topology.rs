@@ -82,7 +82,7 @@ async fn a_domain_tells_a_missing_stream_from_an_outage() {
 
     let templated = publisher(&leaf.url("subject={event_type}&domain=hub"));
     let missing = assert_fails(&templated, with_event_type("other"), Failed, "no stream captures").await;
-    assert_eq!(missing.uncounted_retry(std::time::Duration::ZERO), None);
+    assert_eq!(missing.backpressure_delay(), None);
     disconnect(&hub, &leaf).await;
     assert_fails(&templated, with_event_type("events"), Unavailable, "\"hub\" is not responding").await;
 }

@@ -90,11 +90,9 @@ impl Messages {
         counter("published", "Messages confirmed by the destination, by destination and event type.", |it| {
             it.published
         });
-        counter(
-            "failed",
-            "Failed attempts, excluding destination outages, by destination and event type.",
-            |it| it.retried + it.dead,
-        );
+        counter("failed", "Failures that were stored in a message, by destination and event type.", |it| {
+            it.retried + it.dead
+        });
         counter("retried", "Retries scheduled, by destination and event type.", |it| it.retried);
         counter("dead", "Messages dead-lettered, by destination and event type.", |it| it.dead);
 

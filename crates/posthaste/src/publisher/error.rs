@@ -35,40 +35,42 @@ pub enum FailureClass {
 #[non_exhaustive]
 pub enum FailureScope {
     /// The record's [target](crate::Publisher::target) currently accepts nothing, for example because its queue is full or it
-    /// has a rate limit. Its records wait while the relay probes it with one at a time. Other targets continue.
+    /// has a rate limit. All its records wait for a [delay that it asks for](PublishError::with_retry_after). Without one,
+    /// the relay slows down once several records in a row are refused. Other targets continue.
     ///
     /// With [`PublishError::failed`], attempts count once the grace period is over.
     Target,
     /// Either the record or its target is at fault, as with HTTP 500 or a timeout. If the target accepts other records,
     /// only this record's key waits. If it accepts none, that is an outage of the target.
     ///
-    /// | Class | Counts an attempt |
-    /// |---|---|
-    /// | `Failed` | if other records are accepted, or the [grace period](crate::RelayBuilder::grace_period) is over |
-    /// | `Unavailable` | if other records are accepted and the grace period is zero |
-    /// | `Throttled` | never |
+    /// The [cause](FailureCause) decides whether the failure can count an attempt.
     Unknown,
 }
 
-/// What else a publisher knows about a failure that has a [scope](FailureScope). See [`PublishError::with_hint`].
+/// What happened to a request. See [`PublishError::with_cause`].
 ///
 /// **Audience:** publisher authors. The relay keeps the clocks and the evidence, so a publisher need not remember anything.
+///
+/// The relay acts on the cause only if the failure has a [scope](FailureScope). Every cause but `Busy` then counts an attempt
+/// while the target accepts other records. The class `Failed` also counts after the
+/// [grace period](crate::RelayBuilder::grace_period). Throttling and backpressure never count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum FailureHint {
-    /// The destination denied the request or does not know its address, as with HTTP 403 or 404. What other targets accept
-    /// is no evidence against the record. If its own target accepts other records, even `Unavailable` counts an attempt.
+pub enum FailureCause {
+    /// The destination takes no request now, as with HTTP 429 or 503. It is the cause of the constructors `unavailable`,
+    /// `throttled` and `backpressure`.
+    Busy,
+    /// The destination answered with an error, as with HTTP 500. It is the cause of the constructors `failed` and `rejected`.
+    Error,
+    /// The destination denied the request or does not know its address, as with HTTP 403 or 404.
     Denied,
-    /// The credentials were refused, and new ones may be about to arrive. The error is an outage for at most this long, or
-    /// until the target accepts another record. It is then treated as [`PublishError::failed`] with an unknown scope.
-    Rotating(Duration),
-    /// No attempt counts until the target has failed like this for this long, even if it accepts other records. After that,
-    /// every attempt counts. It does not apply if the relay's grace period is zero.
-    GracePeriod(Duration),
-    /// The error is also the destination's answer to an exceeded quota, which lets some records through. No attempt counts
-    /// until the record has failed like this for this long, while no retry of any record has succeeded. The error is then
-    /// judged by its class and scope. It does not apply if the relay's grace period is zero.
-    Quota(Duration),
+    /// The destination has nowhere to put the record yet. No attempt counts until the target has failed like this for this
+    /// long. After that, every attempt counts. The period does not apply if the relay's grace period is zero.
+    Unroutable(Duration),
+    /// No answer arrived in time. The destination may still be working on the request.
+    Timeout,
+    /// The connection ended without an answer, or the answer was unreadable.
+    Disconnected,
 }
 
 /// A failed publish.
@@ -89,25 +91,21 @@ pub struct PublishError {
     class: FailureClass,
     reason: Cow<'static, str>,
     source: Option<BoxError>,
-    exemption: Option<Exemption>,
+    cause: FailureCause,
     scope: Option<FailureScope>,
     retry_after: Option<Duration>,
-    is_timeout: bool,
-    /// Boxed, because every publish returns a `Result` of this size.
-    details: Option<Box<Details>>,
+    /// The delay of a [backpressure](Self::backpressure).
+    backpressure: Option<Duration>,
+    is_confined: bool,
 }
 
-#[derive(Debug, Default)]
-struct Details {
-    hint: Option<FailureHint>,
-    key_target: Option<String>,
-}
-
-/// Why a failure costs no attempt, and the delay before the next try.
-#[derive(Debug, Clone, Copy)]
-enum Exemption {
-    Backpressure(Duration),
-    GracePeriod(Duration),
+impl FailureClass {
+    fn usual_cause(self) -> FailureCause {
+        match self {
+            Self::Unavailable | Self::Throttled { .. } => FailureCause::Busy,
+            Self::Failed | Self::Rejected => FailureCause::Error,
+        }
+    }
 }
 
 impl PublishError {
@@ -117,11 +115,11 @@ impl PublishError {
             class,
             reason: reason.into(),
             source: None,
-            exemption: None,
+            cause: class.usual_cause(),
             scope: None,
             retry_after: None,
-            is_timeout: false,
-            details: None,
+            backpressure: None,
+            is_confined: false,
         }
     }
 
@@ -150,28 +148,12 @@ impl PublishError {
     /// The record is retried after `retry_after` and no attempt is counted. Only its key waits. The class is
     /// [`FailureClass::Failed`].
     pub fn backpressure(retry_after: Duration, reason: impl Into<Cow<'static, str>>) -> Self {
-        Self { exemption: Some(Exemption::Backpressure(retry_after)), ..Self::failed(reason) }
+        Self { backpressure: Some(retry_after), cause: FailureCause::Busy, ..Self::failed(reason) }
     }
 
-    /// This record failed for a reason that is expected to pass, for example because a binding does not exist yet.
-    ///
-    /// The relay treats it as [`backpressure`](Self::backpressure), unless its own
-    /// [grace period](crate::RelayBuilder::grace_period) is zero. The publisher decides when this period ends.
-    pub fn within_grace_period(retry_after: Duration, reason: impl Into<Cow<'static, str>>) -> Self {
-        Self { exemption: Some(Exemption::GracePeriod(retry_after)), ..Self::failed(reason) }
-    }
-
-    /// The delay before the next try, if this failure is retried without counting an attempt. `grace_period` is that
-    /// of the destination.
-    pub fn uncounted_retry(&self, grace_period: Duration) -> Option<Duration> {
-        if self.class != FailureClass::Failed {
-            return None;
-        }
-
-        match self.exemption? {
-            Exemption::Backpressure(delay) => Some(delay),
-            Exemption::GracePeriod(delay) => (!grace_period.is_zero()).then_some(delay),
-        }
+    /// The delay before the next try, if this is [backpressure](Self::backpressure).
+    pub fn backpressure_delay(&self) -> Option<Duration> {
+        self.backpressure
     }
 
     /// Adds the original error for callbacks and observers. It is neither logged nor stored.
@@ -201,41 +183,29 @@ impl PublishError {
         self
     }
 
-    /// Adds what else is known about the failure. It has no effect without a scope.
+    /// Says what happened to the request, if the constructor does not imply it.
     #[must_use]
-    pub fn with_hint(mut self, hint: FailureHint) -> Self {
-        self.details.get_or_insert_default().hint = Some(hint);
+    pub fn with_cause(mut self, cause: FailureCause) -> Self {
+        self.cause = cause;
         self
     }
 
-    /// Names the part of the record's [target](crate::Publisher::target) that only its key uses, such as a URL with the key
-    /// in it. The scope then refers to that part, so other keys do not wait. The name must not contain a secret.
+    /// Says that the failed address is used only by the record's key, such as a URL with the key in it. Other keys of the
+    /// [target](crate::Publisher::target) then do not wait for a delay that it asks for.
     #[must_use]
-    pub fn with_key_target(mut self, name: impl Into<String>) -> Self {
-        self.details.get_or_insert_default().key_target = Some(name.into());
+    pub fn confined_to_key(mut self) -> Self {
+        self.is_confined = true;
         self
     }
 
-    /// Marks the failure as a timeout. Traces report that; the relay's handling of the failure is unchanged.
-    #[must_use]
-    pub fn with_timeout(mut self) -> Self {
-        self.is_timeout = true;
-        self
+    /// Whether the failure is [confined to the record's key](Self::confined_to_key).
+    pub fn is_confined_to_key(&self) -> bool {
+        self.is_confined
     }
 
-    /// Whether the publisher [marked](Self::with_timeout) the failure as a timeout.
-    pub fn is_timeout(&self) -> bool {
-        self.is_timeout
-    }
-
-    /// The hint, if the publisher gave one.
-    pub fn hint(&self) -> Option<FailureHint> {
-        self.details.as_ref()?.hint
-    }
-
-    /// The name from [`with_key_target`](Self::with_key_target).
-    pub fn key_target(&self) -> Option<&str> {
-        self.details.as_ref()?.key_target.as_deref()
+    /// What happened to the request.
+    pub fn cause(&self) -> FailureCause {
+        self.cause
     }
 
     /// Appends text to the reason.
@@ -272,16 +242,19 @@ impl PublishError {
     /// Lets the relay decide whether the record or an outage has caused a plain [failure](Self::failed).
     pub(crate) fn or_outage(self) -> Self {
         let blames_record =
-            self.class == FailureClass::Failed && self.scope.is_none() && self.exemption.is_none();
+            self.class == FailureClass::Failed && self.scope.is_none() && self.backpressure.is_none();
         if blames_record { self.with_scope(FailureScope::Unknown) } else { self }
     }
 
-    /// Applies the user's classification. If it differs from the publisher's, the publisher's scope and details are dropped.
+    /// Applies the user's classification. If it differs from the publisher's, the publisher's scope and cause are dropped.
     pub(crate) fn set_class(&mut self, class: FailureClass) {
         if self.class != class {
             self.class = class;
             self.scope = None;
-            self.details = None;
+            self.backpressure = None;
+            if self.cause != FailureCause::Timeout {
+                self.cause = class.usual_cause();
+            }
         }
     }
 }
@@ -301,5 +274,5 @@ impl std::error::Error for PublishError {
 
 /// The default failure for a publish timeout.
 pub(crate) fn timed_out() -> PublishError {
-    PublishError::failed("handler timed out").with_timeout()
+    PublishError::failed("handler timed out").with_cause(FailureCause::Timeout)
 }

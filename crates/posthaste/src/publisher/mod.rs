@@ -18,7 +18,7 @@ pub use self::address::TraceAddress;
 pub(crate) use self::batch::no_results;
 pub use self::batch::{BatchKeys, BatchOutcome, Batching};
 pub(crate) use self::error::timed_out;
-pub use self::error::{FailureClass, FailureHint, FailureScope, PublishError};
+pub use self::error::{FailureCause, FailureClass, FailureScope, PublishError};
 pub(crate) use self::handler::{HANDLER_PANICKED, handler_error};
 pub use self::handler::{PublishBatchFn, PublishFn, publish_batch_fn, publish_fn};
 pub use self::limits::PublisherLimits;
@@ -76,8 +76,8 @@ pub trait Publisher: Send + Sync + 'static {
     /// this for every record that it reads, so it must be cheap and must not block. The name is logged and shown to
     /// operators, so it must not contain a secret.
     ///
-    /// Leave the record's key and id out of the name, and put them in [`PublishError::with_key_target`]. The relay can then
-    /// tell a path that fails for all its keys from many bad records.
+    /// Leave the record's key and id out of the name. The relay can then tell a path that fails for all its keys from many
+    /// bad records. See also [`PublishError::confined_to_key`].
     fn target(&self, _record: &Record) -> Option<String> {
         None
     }

@@ -2,8 +2,6 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::record::Record;
-
 /// A hash of a target's name. Two targets with the same hash would only share their health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub(crate) struct TargetId(u64);
@@ -31,9 +29,9 @@ impl Scope {
         target.map_or(Self::Destination, |name| Self::Target(TargetId::of(name)))
     }
 
-    /// The part of a target that only a record's key uses, or only the record if it has no key.
-    pub(crate) fn of_key(self, record: &Record) -> Option<Self> {
-        Some(Self::Target(TargetId::of((self.target()?, record.key().ok_or(record.id)))))
+    /// The destination, and then this scope if it is a target.
+    pub(crate) fn and_destination(self) -> impl Iterator<Item = Self> {
+        std::iter::once(Self::Destination).chain(self.is_target().then_some(self))
     }
 
     pub(crate) fn target(self) -> Option<TargetId> {

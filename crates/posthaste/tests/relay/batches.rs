@@ -258,7 +258,7 @@ async fn entries_that_are_denied_while_their_request_is_accepted_are_dead_letter
     let denied = || {
         PublishError::unavailable("denied")
             .with_scope(FailureScope::Unknown)
-            .with_hint(posthaste::FailureHint::Denied)
+            .with_cause(posthaste::FailureCause::Denied)
     };
     let result = move |record: &Arc<Record>| if record.event_type == "bad" { Err(denied()) } else { Ok(()) };
     let answer = move |batch: &[_]| BatchOutcome::Each(batch.iter().map(result).collect());

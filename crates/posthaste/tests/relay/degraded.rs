@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{ErrorKind, PublishError, Record, Relay, RetryPolicy, State, publish_fn};
+use posthaste::{
+    ErrorKind, FailureCause, FailureScope, PublishError, Record, Relay, RetryPolicy, State, publish_fn,
+};
 use posthaste_testkit::ScriptedPublisher;
 use tokio::time::Instant;
 
@@ -40,11 +42,16 @@ async fn every_kind_of_run_reports_what_it_could_not_settle() {
 #[tokio::test(start_paused = true)]
 async fn backpressure_costs_no_attempt_and_a_grace_period_can_be_turned_off() {
     let backpressure: fn(Duration, &'static str) -> PublishError = PublishError::backpressure;
+    let unroutable = |_, reason| {
+        PublishError::failed(reason)
+            .with_scope(FailureScope::Unknown)
+            .with_cause(FailureCause::Unroutable(secs(90)))
+    };
     let policy = RetryPolicy::default().max_attempts(2);
     for (error, grace_period, expected) in [
         (backpressure, secs(0), State::Processed),
-        (PublishError::within_grace_period, secs(1), State::Processed),
-        (PublishError::within_grace_period, secs(0), State::Dead),
+        (unroutable, secs(1), State::Processed),
+        (unroutable, secs(0), State::Dead),
     ] {
         let (store, until) = (outbox(1), Instant::now() + secs(60));
         let (refused, other) = (enqueue_one(&store, keyed(1)), enqueue_one(&store, keyed(2)));

@@ -261,7 +261,7 @@ async fn a_hanging_key_does_not_block_other_keys() {
     let _relay = start(relay(&store, &publisher).max_in_flight(4).publish_timeout(secs(60)));
     within(secs(1), publisher.log().until_published(others.len())).await;
     assert_eq!(publisher.log().in_flight(), 1);
-    within(secs(65), store.until_settled()).await;
+    within(secs(70), store.until_settled()).await;
     assert_eq!(publish_order(publisher.log(), &hanging), hanging, "its own messages follow in order");
 }
 

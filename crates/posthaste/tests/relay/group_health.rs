@@ -53,7 +53,7 @@ async fn a_retry_after_holds_for_every_outbox_until_one_has_a_message_accepted()
         assert!(is_throttled || snapshot.report.destinations[0].failing_targets == 1, "{snapshot:?}");
 
         receiver.answer(OK);
-        stores[1].memory().end_backoff().await.unwrap();
+        resume(&stores[0]).await;
         within(secs(3), receiver.until_delivered(3)).await;
     }
 }

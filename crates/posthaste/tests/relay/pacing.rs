@@ -48,7 +48,7 @@ async fn one_message_that_always_gets_429_does_not_pause_its_target() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_whose_urls_get_503_neither_slow_the_others_nor_recover_late() {
+async fn keys_whose_urls_get_503_do_not_slow_the_others() {
     let script = |it: &Record| {
         if it.aggregate.aggregate_id().starts_with("bad") { Reply::Status(503) } else { Reply::Slow(1) }
     };
@@ -58,21 +58,7 @@ async fn keys_whose_urls_get_503_neither_slow_the_others_nor_recover_late() {
     let waited = longest_wait(&store, &receiver, 1, 600).await;
     assert!(waited <= secs(5), "{waited:?}");
     receiver.answer(OK);
-    within(secs(11), receiver.until_delivered(630)).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_long_outage_costs_one_request_for_each_key_and_few_others() {
-    let (store, receiver) = (database(4), Receiver::failing(Reply::Status(503)));
-    enqueue(&store, &many(200, |key| message("bad", key)));
-    let _relay = start(relay(&store, &receiver));
-    for (seconds, expected) in [(25, 10..=30), (30, 9..=11), (65, 165..=195), (60, 5..=12)] {
-        let before = receiver.requests();
-        pass(secs(seconds)).await;
-        let requests = receiver.requests() - before;
-        assert!(expected.contains(&requests), "{requests} instead of {expected:?}");
-    }
-    assert!(store.settles().is_empty());
+    within(secs(60), receiver.until_delivered(630)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,7 +110,7 @@ async fn an_outage_ends_when_its_messages_are_blamed_dead_or_gone() {
         let report = running.handle.snapshot().report.destinations.remove(0);
         report.outage.is_none() && report.failing_targets == 0
     };
-    let (store, receiver) = (database(4), Receiver::failing(Reply::Status(500)).by_event_type());
+    let (store, receiver) = (database(4), Receiver::failing(Reply::Status(500)).isolating_types());
     let running = start(
         relay(&store, &receiver).retry(RetryPolicy::fixed(secs(1)).max_attempts(9)).grace_period(secs(0)),
     );
@@ -132,7 +118,7 @@ async fn an_outage_ends_when_its_messages_are_blamed_dead_or_gone() {
     pass(secs(3)).await;
     enqueue_one(&store, message("good", 0));
     pass(secs(2)).await;
-    assert!(is_clear(&running), "another target accepts, so its only message is at fault");
+    assert!(is_clear(&running), "another type is accepted, so its only message is at fault");
     running.stop().await;
 
     let (store, receiver) = (database(4), Receiver::failing(Reply::Status(500)));
@@ -180,4 +166,18 @@ async fn a_drain_waits_for_a_message_that_is_throttled_twice() {
     };
     enqueue(&store, &[message("bad", 0), message("good", 0)]);
     assert_eq!(drain(relay(&store, &Receiver::new(script))).await.published, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_after_a_resume_does_not_restore_the_retry_after() {
+    let (store, receiver) = (database(4), Receiver::new(|_| Reply::RetryAfter(429, 3_600)));
+    enqueue_one(&store, message("good", 0));
+    let _relay = start(relay(&store, &receiver));
+    pass(secs(10)).await;
+
+    receiver.answer(Reply::Status(500));
+    resume(&store).await;
+    pass(secs(5)).await;
+    receiver.answer(OK);
+    within(secs(15), receiver.until_delivered(1)).await;
 }

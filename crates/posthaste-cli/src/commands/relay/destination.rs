@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use posthaste::{DEFAULT_DESTINATION, Finding, MemoryStore, PublishError, Publisher, Relay, RelayBuilder};
+use posthaste::{
+    DEFAULT_DESTINATION, FailureCause, Finding, MemoryStore, PublishError, Publisher, Relay, RelayBuilder,
+};
 use posthaste_runtime::internal::Opened;
 
 use super::args::RelayArgs;
@@ -343,7 +345,9 @@ impl Planned {
     async fn diagnose(&self, config: &dyn Config) -> Vec<Finding> {
         let check = "destination";
         let result = tokio::time::timeout(self.relay_timeout, config.diagnose()).await;
-        match result.unwrap_or_else(|_| Err(PublishError::unavailable("timed out").with_timeout())) {
+        match result
+            .unwrap_or_else(|_| Err(PublishError::unavailable("timed out").with_cause(FailureCause::Timeout)))
+        {
             Ok(findings) => {
                 let passed = if self.kind.schemes.contains(&"http") { CONNECTED } else { AVAILABLE };
                 let available = Finding::ok(check, format!("{} ({}) {passed}", self.name, self.kind.name))
@@ -355,7 +359,7 @@ impl Planned {
             Err(error) => {
                 let fix = "correct that on the server or in the destination's settings; if it is a connection error, check that the destination is running, and its address, credentials and TLS settings";
                 let has_connect_timeout = self.kind.keys().any(|(key, _)| *key == "connect_timeout");
-                let wait = match (error.is_timeout(), has_connect_timeout) {
+                let wait = match (error.cause() == FailureCause::Timeout, has_connect_timeout) {
                     (true, true) => "; if it is only slow, raise --publish-timeout and its connect_timeout",
                     (true, false) => "; if it or its credentials are only slow, raise --publish-timeout",
                     (false, _) => "",

@@ -93,6 +93,7 @@ fn a_job_fails_if_it_ends_with_its_destination_down() {
     receiver.refuse("/", 503, None);
     for options in ["--once", "--for 3s", "--once --outboxes out*"] {
         job(options).failed_with(1, &["is unavailable"]);
+        db.run_line("retry --all --yes").succeeded();
     }
     receiver.accept("/");
     job("--once").succeeded();

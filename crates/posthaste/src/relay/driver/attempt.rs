@@ -11,7 +11,9 @@ use tracing::Instrument;
 use super::shared::Shared;
 use super::tasks::store_call;
 use crate::failpoint;
-use crate::publisher::{BatchOutcome, FailureClass, HANDLER_PANICKED, PublishError, Publisher, no_results};
+use crate::publisher::{
+    BatchOutcome, FailureCause, FailureClass, HANDLER_PANICKED, PublishError, Publisher, no_results,
+};
 use crate::record::{Record, SOURCE_POSITION};
 use crate::relay::engine::protocol::{Attempt, AttemptResult};
 use crate::relay::group::PATIENCE;
@@ -64,7 +66,8 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
             }
         };
         let result = tokio::time::timeout(destination.publish_timeout, call).await;
-        result.unwrap_or_else(|_elapsed| AttemptResult::Failed(publisher.timeout_error()))
+        let timed_out = |_| publisher.timeout_error().with_cause(FailureCause::Timeout);
+        result.map_err(timed_out).unwrap_or_else(AttemptResult::Failed)
     };
     let result = AssertUnwindSafe(publish.instrument(span)).catch_unwind().await;
     let result =
@@ -106,9 +109,7 @@ fn outgoing(shared: &Shared, Attempt { record, dest, .. }: &Attempt) -> Arc<Reco
 }
 
 fn may_count_in_outage(result: &AttemptResult) -> bool {
-    let may_count = |error: &PublishError| {
-        error.scope().is_some() && (error.class() == FailureClass::Failed || error.hint().is_some())
-    };
+    let may_count = |error: &PublishError| error.scope().is_some() && error.class() == FailureClass::Failed;
     match result {
         AttemptResult::Failed(error) => may_count(error),
         AttemptResult::Each(results) => results.iter().any(|result| result.as_ref().is_err_and(may_count)),

@@ -32,7 +32,7 @@ use self::buffer::Buffer;
 use self::dispatch::Dispatcher;
 use self::drain::Drain;
 use self::fetch::{Fetcher, RowState, Scope, Verdict};
-use self::health::{Verdict as Failure, requested_delay};
+use self::health::Verdict as Failure;
 use self::idle::IdleFlag;
 use self::linger::Linger;
 use self::ownership::Ownership;
@@ -93,12 +93,11 @@ impl Engine {
         config: Arc<Config>,
         goal: Goal,
         max_settles: usize,
-        random: fastrand::Rng,
+        mut random: fastrand::Rng,
         now: Instant,
     ) -> Self {
         let settings = &config.settings;
         Self {
-            random,
             lifecycle: match goal {
                 Goal::UntilStopped => Lifecycle::Running,
                 Goal::Drain => Lifecycle::Draining(Box::default()),
@@ -109,11 +108,12 @@ impl Engine {
             is_fetching: false,
             fetch_backoff: Backoff::default(),
             buffer: Buffer::new(&config),
-            dispatcher: Dispatcher::new(config.clone(), now),
+            dispatcher: Dispatcher::new(config.clone(), &mut random, now),
             settler: Settler::new(Linger::new(&config), settings.settle_batch, max_settles, now),
             idle: IdleFlag::new(now),
             actions: Vec::new(),
             steps_until_check: 0,
+            random,
             config,
         }
     }
@@ -648,7 +648,7 @@ impl Engine {
     }
 
     fn on_published(&mut self, attempt: &Attempt, now: Instant) {
-        self.dispatcher.health_mut(attempt.dest).published(&attempt.record, now);
+        self.dispatcher.health_mut(attempt.dest).published(&attempt.record);
         self.settle(attempt, Outcome::Processed, false, now);
         self.buffer.resume_key(attempt.ticket.id);
     }
@@ -680,28 +680,24 @@ impl Engine {
         }
     }
 
-    fn on_failure(&mut self, mut attempt: Attempt, error: PublishError, now: Instant) {
+    fn on_failure(&mut self, attempt: Attempt, error: PublishError, now: Instant) {
         let dest = attempt.dest;
         // The publisher may know the target better by now, for example its partition.
         let target = self.config.destinations[dest].targets.of(&attempt.record);
         let policy = *self.config.retry_policy(dest, &attempt.record);
         let health = self.dispatcher.health_mut(dest);
-        let verdict = health.failed(&mut attempt, &error, &policy, target, (now, &mut self.random));
+        let verdict = health.failed(&attempt, &error, &policy, target.as_deref(), (now, &mut self.random));
         if !attempt.followers.is_empty() {
             return self.on_batch_failure(attempt, &error, verdict, now);
         }
 
-        let record = &attempt.record;
-        let (attempts, after, is_awaited) = match verdict {
-            Failure::Requeue => return self.release(&attempt, error.class(), now),
-            Failure::Count(more) => (record.attempts.saturating_add(more), None, false),
-            Failure::Reschedule { after, is_awaited } => (record.attempts, Some(after), is_awaited),
+        let Failure::Store { cost, after, is_awaited } = verdict else {
+            return self.release(&attempt, error.class(), now);
         };
+        let attempts = attempt.record.attempts.saturating_add(cost);
         if error.class() == FailureClass::Rejected || policy.is_exhausted(attempts) {
             return self.dead_letter(attempt, error, attempts, now);
         }
-
-        let after = after.unwrap_or_else(|| policy.delay(attempts, &mut self.random));
         self.retry(attempt, error, attempts, (after, is_awaited), now);
     }
 
@@ -717,7 +713,7 @@ impl Engine {
         for attempt in batch.into_members() {
             let is_first = attempt.record.key().is_none_or(|key| keys.insert(key.clone()));
             match verdict {
-                Failure::Reschedule { after, is_awaited } if is_first => {
+                Failure::Store { after, is_awaited, .. } if is_first => {
                     let error = PublishError::new(class, reason.to_owned());
                     let attempts = attempt.record.attempts;
                     self.retry(attempt, error, attempts, (after, is_awaited), now);
@@ -735,8 +731,7 @@ impl Engine {
         (after, is_awaited): (Duration, bool),
         now: Instant,
     ) {
-        let requested = requested_delay(&error).unwrap_or_default();
-        let after = after.max(requested).min(MAX_DELAY);
+        let after = after.min(MAX_DELAY);
         let outcome = Outcome::Retry { after, attempts, error: error.reason().to_owned() };
         self.settle(&attempt, outcome, is_awaited, now);
         self.report(Notice::Retried { attempt, error, after, attempts });

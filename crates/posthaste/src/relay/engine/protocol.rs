@@ -8,6 +8,7 @@ use crate::fetch::{FetchRequest, Fetched};
 use crate::id::MessageId;
 use crate::publisher::{FailureClass, PublishError};
 use crate::record::{Lane, Record};
+use crate::relay::group::Start;
 use crate::relay::scope::Scope;
 use crate::store::{Hold, Leases, RecordRef, SettleReport, Settlement};
 
@@ -82,14 +83,6 @@ pub(crate) struct QueueKey {
     pub(crate) scope: Scope,
     /// The records have failed before, so they are weaker evidence of an outage than the others.
     pub(crate) is_repeat: bool,
-}
-
-/// When an attempt began.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Start {
-    /// Its sequence number among the starts and results of its publisher.
-    pub(crate) number: u64,
-    pub(crate) at: Instant,
 }
 
 /// One attempt to publish a record. The first attempt of a batch also stands for the request.

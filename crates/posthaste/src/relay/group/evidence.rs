@@ -4,85 +4,101 @@
 
 use std::time::{Duration, Instant};
 
+/// When this many messages, or targets, fail and none succeeds, all of them are assumed to fail.
+pub(crate) const FAILURES_FOR_OUTAGE: usize = 3;
 /// Failures that are further apart belong to different outages. It exceeds the longest pause between a relay's trials.
 const OUTAGE_MEMORY: Duration = Duration::from_hours(1);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Evidence {
     /// The latest start of an attempt that was accepted.
     newest_accepted: u64,
-    /// The latest acceptance.
-    accepted_at: u64,
-    /// The messages that have failed since then, other than those that were blamed.
+    /// The number and the time of the latest acceptance.
+    accepted: u64,
+    accepted_at: Option<Instant>,
+    /// The number of the latest acceptance that followed unexplained failures, and how many those were.
+    recovered: (u64, usize),
+    /// The messages that have failed since the latest acceptance, other than those that were blamed.
     unexplained: usize,
-    /// The first and the latest failure since then that was not charged to its message.
+    /// The first and the latest of those failures.
     outage: Option<(Instant, Instant)>,
+    /// The latest time that a relay has reserved for a probe.
+    pub(super) reserved: Option<Instant>,
 }
 
-/// A message's previous failure, as one destination or target judged it.
-#[derive(Debug, Clone, Copy, Default)]
+/// A message's previous failure.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Failure {
     pub(crate) began: u64,
     pub(crate) ended: u64,
     pub(crate) was_blamed: bool,
 }
 
-/// How strongly the evidence points at a message, in ascending order.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// Whether the evidence points at a message, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Blame {
-    #[default]
     None,
-    /// No other message fails. This one was blamed before, or another was accepted during its previous attempt.
-    Sole,
-    /// An attempt was accepted that began after this one, or after its previous one.
-    Overtaken,
-    /// An attempt was accepted that began after its previous one had failed.
-    Proven,
+    /// It was blamed before, and no other message has been tried since.
+    Lasting,
+    /// The target has accepted another message around this failure.
+    Fresh,
 }
 
 impl Evidence {
-    pub(crate) fn unexplained(&self) -> usize {
-        self.unexplained
+    pub(crate) fn accepted_at(&self) -> Option<Instant> {
+        self.accepted_at
     }
 
-    pub(crate) fn newest_accepted(&self) -> u64 {
-        self.newest_accepted
-    }
-
-    pub(crate) fn has_accepted(&self) -> bool {
-        self.accepted_at > 0
-    }
-
-    pub(crate) fn accepted(&mut self, began: u64, ended: u64) {
-        *self =
-            Self { newest_accepted: self.newest_accepted.max(began), accepted_at: ended, ..Self::default() };
-    }
-
-    /// Records the failure of an attempt. Any accepted attempt after `began` overtakes it.
-    pub(crate) fn failed(&mut self, began: u64, previous: Option<Failure>) -> Blame {
-        let is_counted = previous.is_some_and(|last| !last.was_blamed && last.ended > self.accepted_at);
-        let others = self.unexplained.saturating_sub(usize::from(is_counted));
-
-        let blame = match previous {
-            Some(last) if self.newest_accepted > last.ended.max(last.began) => Blame::Proven,
-            _ if self.newest_accepted > previous.map_or(began, |last| last.began) => Blame::Overtaken,
-            Some(last) if others == 0 && (last.was_blamed || self.accepted_at > last.began) => Blame::Sole,
-            _ => Blame::None,
+    pub(crate) fn accept(&mut self, began: u64, ended: u64, now: Instant) {
+        *self = Self {
+            newest_accepted: self.newest_accepted.max(began),
+            accepted: ended,
+            accepted_at: Some(now),
+            recovered: if self.unexplained > 0 { (ended, self.unexplained) } else { self.recovered },
+            ..Self::default()
         };
-        self.unexplained = others + usize::from(blame == Blame::None);
-        blame
     }
 
-    /// When the current outage began. Only an acceptance ends it.
+    /// The unexplained failures of the messages other than the one with this previous failure.
+    pub(crate) fn others(&self, previous: Option<Failure>) -> usize {
+        let is_counted = previous.is_some_and(|last| !last.was_blamed && last.ended > self.accepted);
+        self.unexplained.saturating_sub(usize::from(is_counted))
+    }
+
+    /// Whether an attempt was accepted that did not begin before this one.
+    pub(crate) fn has_overtaken(&self, began: u64) -> bool {
+        self.newest_accepted >= began
+    }
+
+    /// The unexplained failures that an acceptance after this event has ended. They may have been an outage.
+    pub(crate) fn ended_after(&self, number: u64) -> usize {
+        if self.recovered.0 > number { self.recovered.1 } else { 0 }
+    }
+
+    /// Judges the failure of an attempt that `began` then.
+    pub(crate) fn blame(&self, began: u64, previous: Option<Failure>) -> Blame {
+        let others = self.others(previous);
+        match previous {
+            _ if self.has_overtaken(began) => Blame::Fresh,
+            Some(last) if self.has_overtaken(last.began) && others < FAILURES_FOR_OUTAGE => Blame::Fresh,
+            Some(last) if self.accepted > last.began && others == 0 => Blame::Fresh,
+            Some(last) if last.was_blamed && others == 0 => Blame::Lasting,
+            _ => Blame::None,
+        }
+    }
+
+    pub(crate) fn fail(&mut self, previous: Option<Failure>, blame: Blame, now: Instant) {
+        self.unexplained = self.others(previous) + usize::from(blame == Blame::None);
+        self.outage = match blame {
+            Blame::None => Some((self.failing_since(now).unwrap_or(now), now)),
+            _ => self.outage.filter(|_| self.unexplained > 0),
+        };
+    }
+
+    /// When the current outage began.
     pub(crate) fn failing_since(&self, now: Instant) -> Option<Instant> {
         let (first, latest) = self.outage?;
         (now < latest + OUTAGE_MEMORY).then_some(first)
-    }
-
-    /// Records a failure that was charged to the target.
-    pub(crate) fn extend_outage(&mut self, now: Instant) {
-        let first = self.failing_since(now).unwrap_or(now);
-        self.outage = Some((first, now));
     }
 }
 
@@ -94,6 +110,7 @@ mod tests {
 
     /// Runs events such as `a(`, `a+` and `a-`: message `a` starts, is accepted or fails. Returns who was blamed.
     fn blamed(script: &str) -> String {
+        let now = crate::clock::test_instant();
         let mut evidence = Evidence::default();
         let mut starts = HashMap::new();
         let mut failures = HashMap::new();
@@ -102,11 +119,14 @@ mod tests {
             let (message, kind) = event.split_at(1);
             match kind {
                 "(" => drop(starts.insert(message, number)),
-                "+" => evidence.accepted(starts[message], number),
+                "+" => evidence.accept(starts[message], number, now),
                 _ => {
-                    let was_blamed =
-                        evidence.failed(starts[message], failures.get(message).copied()) > Blame::None;
-                    failures.insert(message, Failure { began: starts[message], ended: number, was_blamed });
+                    let (began, previous) = (starts[message], failures.get(message).copied());
+                    let blame = evidence.blame(began, previous);
+                    evidence.fail(previous, blame, now);
+
+                    let was_blamed = blame > Blame::None;
+                    failures.insert(message, Failure { began, ended: number, was_blamed });
                     blamed.push_str(if was_blamed { message } else { "." });
                 }
             }
@@ -123,6 +143,7 @@ mod tests {
             ("b( a( a- b+ a( a- a( a-", ".aa", "the last of a batch"),
             ("b( a( c( b+ a- c- a( a- c( c-", "....", "the start of an outage"),
             ("a( b( b+ a- c( c- a( a- a( a-", "a.a.", "an outage after it was blamed"),
+            ("a( a- b( b+ c( c- d( d- e( e- a( a-", ".....", "an outage between its attempts"),
         ] {
             assert_eq!(blamed(script), expected, "{why}");
         }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
 
-use super::evidence::Evidence;
+use super::evidence::{Blame, Evidence, Failure};
 use crate::publisher::FailureClass;
 use crate::relay::scope::Scope;
 
@@ -28,14 +28,12 @@ pub(crate) struct Ledger {
 struct Targets {
     evidence: HashMap<Scope, Evidence>,
     pauses: HashMap<Scope, RequestedPause>,
-    /// The latest acceptance of any target.
-    accepted_at: Option<Instant>,
 }
 
 impl Targets {
     fn evidence(&mut self, scope: Scope, now: Instant) -> &mut Evidence {
         if self.evidence.len() >= MAX_TARGETS {
-            self.evidence.clear();
+            self.evidence.retain(|scope, _| !scope.is_target());
             self.pauses.retain(|_, pause| now < pause.until);
         }
         self.evidence.entry(scope).or_default()
@@ -45,8 +43,6 @@ impl Targets {
 /// A target's request to send it nothing for a while.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestedPause {
-    /// The relay that received it.
-    pub(crate) relay: u64,
     /// The number of the event in which it was received.
     pub(crate) number: u64,
     pub(crate) since: Instant,
@@ -65,41 +61,50 @@ impl Ledger {
         self.events.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(crate) fn add_acceptance(&self, scope: Scope, (began, ended): (u64, u64), now: Instant) {
+    /// The evidence of all targets together, and that of a scope.
+    pub(crate) fn evidence(&self, scope: Scope) -> [Evidence; 2] {
+        let evidence = &self.targets().evidence;
+        [Scope::Destination, scope].map(|scope| evidence.get(&scope).copied().unwrap_or_default())
+    }
+
+    /// Records a success, which also ends the pauses that were requested before it `began`.
+    pub(crate) fn accept(&self, scope: Scope, began: u64, now: Instant) {
+        let ended = self.next_event();
         let mut targets = self.targets();
-        targets.evidence(scope, now).accepted(began, ended);
-        targets.accepted_at = Some(now);
+        scope.and_destination().for_each(|scope| targets.evidence(scope, now).accept(began, ended, now));
+        drop(targets);
+        self.lift(scope, began, now);
     }
 
-    pub(crate) fn with_evidence<T>(
-        &self,
-        scope: Scope,
-        now: Instant,
-        f: impl FnOnce(&mut Evidence) -> T,
-    ) -> T {
-        f(self.targets().evidence(scope, now))
-    }
-
-    /// Whether every target that was tried fails, or none has accepted anything for long since a failure. The
-    /// evidence of `ignored` does not count.
-    pub(crate) fn is_down(&self, ignored: Option<Scope>, since: Instant, now: Instant) -> bool {
-        let targets = self.targets();
-        let is_silent = targets.accepted_at <= Some(since) && now >= since + IDLE_TRUST;
-        let works = |evidence: &Evidence| evidence.has_accepted() && evidence.failing_since(now).is_none();
-        is_silent
-            || !targets.evidence.iter().any(|(scope, evidence)| Some(*scope) != ignored && works(evidence))
-    }
-
-    /// Ends a pause that was requested before an attempt `began`.
+    /// Ends the pauses that were requested before an attempt `began` whose result has asked for none.
     pub(crate) fn lift(&self, scope: Scope, began: u64, now: Instant) {
         let pauses = &mut self.targets().pauses;
-        let is_outdated = pauses.get(&scope).is_some_and(|pause| pause.number < began);
-        if is_outdated
-            && let Some(pause) = pauses.remove(&scope)
-            && now < pause.until
-        {
-            self.lifted.fetch_add(1, Ordering::Relaxed);
+        for scope in scope.and_destination() {
+            let is_outdated = pauses.get(&scope).is_some_and(|pause| pause.number < began);
+            if is_outdated && pauses.remove(&scope).is_some_and(|pause| now < pause.until) {
+                self.lifted.fetch_add(1, Ordering::Relaxed);
+            }
         }
+    }
+
+    pub(crate) fn fail(&self, scope: Scope, previous: Option<Failure>, blame: Blame, now: Instant) {
+        let mut targets = self.targets();
+        scope.and_destination().for_each(|scope| targets.evidence(scope, now).fail(previous, blame, now));
+    }
+
+    /// Reserves the time of a relay's next probe. It is a `pause` after those of the other relays, but at the `latest` then.
+    pub(crate) fn reserve(&self, scope: Scope, pause: Duration, latest: Instant, now: Instant) -> Instant {
+        let mut targets = self.targets();
+        let reserved = &mut targets.evidence(scope, now).reserved;
+        *reserved.insert(latest.min(reserved.map_or(now, |at| at.max(now)) + pause))
+    }
+
+    /// Whether every target that was tried fails, or none has accepted anything for long since a failure.
+    pub(crate) fn are_targets_down(&self, since: Instant, now: Instant) -> bool {
+        let [whole, _] = self.evidence(Scope::Destination);
+        let is_silent = whole.accepted_at() <= Some(since) && now >= since + IDLE_TRUST;
+        let works = |it: &Evidence| it.accepted_at().is_some() && it.failing_since(now).is_none();
+        is_silent || !self.targets().evidence.iter().any(|(scope, it)| scope.is_target() && works(it))
     }
 
     pub(crate) fn add_pause(&self, scope: Scope, pause: RequestedPause) {
@@ -113,8 +118,15 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn pause(&self, scope: Scope, now: Instant) -> Option<RequestedPause> {
-        self.targets().pauses.get(&scope).filter(|pause| now < pause.until).cloned()
+    /// The current pauses of the destination and of a scope.
+    pub(crate) fn pauses(
+        &self,
+        scope: Scope,
+        now: Instant,
+    ) -> impl Iterator<Item = (Scope, RequestedPause)> + use<> {
+        let pauses = &self.targets().pauses;
+        let current = |scope| Some((scope, pauses.get(&scope).filter(|pause| now < pause.until)?.clone()));
+        [Scope::Destination, scope].map(current).into_iter().flatten()
     }
 
     /// A number that changes whenever a pause ends early.

@@ -1,10 +1,13 @@
 //! The limits and the knowledge that the relays of a process share. A relay without a group is a group of one.
 
 mod budget;
+mod concurrency;
 mod evidence;
 mod failing;
 mod isolation;
 mod ledger;
+mod line;
+mod start;
 mod turns;
 
 use std::collections::HashMap;
@@ -14,10 +17,13 @@ use tokio::sync::Notify;
 
 use self::budget::Budget;
 pub(super) use self::budget::Claim;
-pub(super) use self::evidence::{Blame, Evidence, Failure};
+pub(super) use self::concurrency::{Bounds, Ending, Limit, Permit, RetryScore, Role, SharedLimit};
+pub(super) use self::evidence::{Blame, Evidence, FAILURES_FOR_OUTAGE, Failure};
+pub(super) use self::failing::FailingPlace;
 use self::isolation::Isolation;
 pub(super) use self::isolation::{PATIENCE, Participant, SuspectOrder, Want};
 pub(super) use self::ledger::{Ledger, RequestedPause};
+pub(super) use self::start::Start;
 pub(super) use self::turns::Place;
 use self::turns::Turns;
 use crate::fan_out::COPIER;
@@ -28,8 +34,8 @@ use crate::fan_out::COPIER;
 ///   they buffer together. A relay's part grows with what it publishes, and it can always buffer one record per destination.
 /// - The rate limit and `max_in_flight` of a destination apply to all destinations of that name together. Relays get equal
 ///   shares of the rate, and a quarter of `max_in_flight` is kept for those that have little in flight.
-/// - Relays that have the same publisher, in an [`Arc`], share what it learns about its targets. If one accepts a relay's
-///   records, another relay's failures there count as attempts. If it asks for a pause, all of them wait.
+/// - Relays that have the same publisher, in an [`Arc`], share its concurrency limit, and what it learns about its targets.
+///   If one accepts a relay's records, another relay's failures there count as attempts. If it asks for a pause, all of them wait.
 /// - After a crash, they isolate their suspect records from each other, so that only a poison message loses attempts.
 ///
 /// Give all relays of a group the same limits. Each keeps its own leases, retries and circuit breakers, so a broken outbox
@@ -71,20 +77,27 @@ pub struct RelayGroup {
     turns: Arc<Registry<(String, bool), Turns>>,
     /// By destination and publisher.
     ledgers: Arc<Registry<(String, usize), Ledger>>,
+    limits: Arc<Registry<(String, usize), SharedLimit>>,
 }
 
 /// Values that exist while a relay uses them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Registry<K, V>(Mutex<HashMap<K, Weak<V>>>);
 
-impl<K: Eq + std::hash::Hash, V: Default> Registry<K, V> {
-    fn get(&self, key: K) -> Arc<V> {
+impl<K, V> Default for Registry<K, V> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<K: Eq + std::hash::Hash, V> Registry<K, V> {
+    fn get(&self, key: K, create: impl FnOnce() -> V) -> Arc<V> {
         let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(value) = values.get(&key).and_then(Weak::upgrade) {
             return value;
         }
 
-        let value = Arc::default();
+        let value = Arc::new(create());
         values.retain(|_, value| value.strong_count() > 0);
         values.insert(key, Arc::downgrade(&value));
         value
@@ -127,12 +140,17 @@ impl Member {
         if destination == COPIER {
             Arc::default()
         } else {
-            self.group.turns.get((destination.to_owned(), has_own_limit))
+            self.group.turns.get((destination.to_owned(), has_own_limit), Turns::default)
         }
     }
 
     /// `publisher` is its [`instance`](crate::Publisher::instance).
     pub(super) fn ledger(&self, destination: &str, publisher: usize) -> Arc<Ledger> {
-        self.group.ledgers.get((destination.to_owned(), publisher))
+        self.group.ledgers.get((destination.to_owned(), publisher), Ledger::default)
+    }
+
+    /// The first relay of a publisher sets the `bounds` of its limit.
+    pub(super) fn limit(&self, destination: &str, publisher: usize, bounds: Bounds) -> Arc<SharedLimit> {
+        self.group.limits.get((destination.to_owned(), publisher), || SharedLimit::new(bounds))
     }
 }

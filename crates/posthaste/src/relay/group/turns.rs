@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use hashbrown::HashMap;
 use tokio::sync::Notify;
 
+use super::concurrency::SharedLimit;
 use super::failing::{FailingPlace, FailingSlots};
 use crate::relay::rate_limit::RateLimiter;
 
@@ -25,21 +27,28 @@ struct Queue {
     in_flight: usize,
     /// The state of the rate limit, once a publish has started.
     limiter: Option<RateLimiter>,
-    /// The relays that wait, each with its number of requests in flight to healthy targets.
-    waiting: BTreeMap<Rank, (usize, Arc<Notify>)>,
+    waiting: BTreeMap<Rank, Waiting>,
     tickets: u64,
+}
+
+/// A relay that waits for its turn.
+#[derive(Debug)]
+struct Waiting {
+    /// Its requests in flight, without retries and those to failing targets.
+    healthy: usize,
+    limit: Arc<SharedLimit>,
+    wake: Arc<Notify>,
 }
 
 /// One relay's place in the queue.
 #[derive(Debug)]
 pub(crate) struct Place {
     turns: Arc<Turns>,
+    limit: Arc<SharedLimit>,
     wake: Arc<Notify>,
     max_in_flight: usize,
     has_rate_limit: bool,
     in_flight: usize,
-    /// The requests that the other relays had in flight at its latest change.
-    others: usize,
     pub(crate) failing: FailingPlace,
     /// Set while it waits.
     rank: Option<Rank>,
@@ -50,6 +59,7 @@ pub(crate) struct Place {
 impl Place {
     pub(crate) fn new(
         turns: Arc<Turns>,
+        limit: Arc<SharedLimit>,
         wake: Arc<Notify>,
         max_in_flight: usize,
         has_rate_limit: bool,
@@ -58,11 +68,11 @@ impl Place {
         let failing = FailingPlace::new(turns.failing.clone(), wake.clone(), max_in_flight);
         Self {
             turns,
+            limit,
             wake,
             max_in_flight,
             has_rate_limit,
             in_flight: 0,
-            others: 0,
             failing,
             rank: None,
             starts_at: None,
@@ -85,7 +95,7 @@ impl Place {
         self.set(&mut queue, in_flight, !is_alone);
 
         let limiter = queue.limiter.unwrap_or(unused);
-        let is_admitted = is_alone || self.admitted(&queue).any(|wake| Arc::ptr_eq(wake, &self.wake));
+        let is_admitted = is_alone || self.admitted(&queue, now).any(|wake| Arc::ptr_eq(wake, &self.wake));
         self.starts_at = limiter.not_before(now).filter(|_| is_admitted);
         if is_admitted
             && self.starts_at.is_none()
@@ -96,25 +106,18 @@ impl Place {
         }
 
         if before != (self.in_flight, self.rank) {
-            self.wake_others(&queue);
+            self.wake_others(&queue, now);
         }
     }
 
     /// Reports the requests in flight, and leaves the queue unless the relay still `waits`.
-    pub(crate) fn update(&mut self, in_flight: usize, waits: bool) {
+    pub(crate) fn update(&mut self, in_flight: usize, waits: bool, now: Instant) {
         if (in_flight, waits) != (self.in_flight, self.rank.is_some()) {
             let turns = self.turns.clone();
             let mut queue = turns.lock();
             self.set(&mut queue, in_flight, waits);
-            self.wake_others(&queue);
+            self.wake_others(&queue, now);
         }
-    }
-
-    /// This relay's part of the group's requests in flight.
-    #[expect(clippy::cast_precision_loss, reason = "the counts are small")]
-    pub(crate) fn share(&self) -> f64 {
-        let own = self.in_flight.max(1);
-        own as f64 / (own + self.others) as f64
     }
 
     fn set(&mut self, queue: &mut Queue, in_flight: usize, waits: bool) {
@@ -128,33 +131,44 @@ impl Place {
         }
 
         self.in_flight = in_flight;
-        self.others = queue.in_flight - in_flight;
         if waits {
             let load = if self.has_rate_limit { 0 } else { in_flight };
             let rank = (load, ticket);
             self.rank = Some(rank);
+            let healthy = in_flight.saturating_sub(self.failing.in_flight());
             queue
                 .waiting
-                .insert(rank, (in_flight.saturating_sub(self.failing.in_flight()), self.wake.clone()));
+                .insert(rank, Waiting { healthy, limit: self.limit.clone(), wake: self.wake.clone() });
         }
     }
 
-    /// The waiting relays that have a free slot. Under a rate limit, only the first may start.
+    /// The waiting relays that have a free slot, within both `max_in_flight` and the limit of their publisher. Under a rate
+    /// limit, only the first may start.
     ///
-    /// The last quarter of the slots is for relays that hold fewer than half as many as are free, so that publishes that
-    /// hang cannot take them all.
-    fn admitted<'a>(&self, queue: &'a Queue) -> impl Iterator<Item = &'a Arc<Notify>> + use<'a> {
+    /// The last quarter of `max_in_flight` is for relays that hold fewer than half as many slots as are free, so that
+    /// publishes that hang cannot take them all.
+    fn admitted<'a>(
+        &self,
+        queue: &'a Queue,
+        now: Instant,
+    ) -> impl Iterator<Item = &'a Arc<Notify>> + use<'a> {
         let max = self.max_in_flight;
         let mut waiting = queue.waiting.values();
+        let mut slots = HashMap::new();
+        let mut takes_slot = move |limit: &Arc<SharedLimit>| {
+            let left = slots.entry(Arc::as_ptr(limit)).or_insert_with(|| limit.lock().slots(now));
+            std::mem::replace(left, left.saturating_sub(1)) > 0
+        };
+
         let free_slots = (1..=max.saturating_sub(queue.in_flight)).rev();
         let admitted = free_slots.map_while(move |free| {
-            waiting.find(|(own, _)| free > max / 4 || own * 2 < free).map(|(_, wake)| wake)
+            waiting.find(|it| (free > max / 4 || it.healthy * 2 < free) && takes_slot(&it.limit))
         });
-        admitted.take(if self.has_rate_limit { 1 } else { usize::MAX })
+        admitted.map(|it| &it.wake).take(if self.has_rate_limit { 1 } else { usize::MAX })
     }
 
-    fn wake_others(&self, queue: &Queue) {
-        for wake in self.admitted(queue) {
+    fn wake_others(&self, queue: &Queue, now: Instant) {
+        for wake in self.admitted(queue, now) {
             if !Arc::ptr_eq(wake, &self.wake) {
                 wake.notify_one();
             }
@@ -170,24 +184,31 @@ impl Turns {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.update(0, false);
-        self.turns.lock().places -= 1;
+        let turns = self.turns.clone();
+        let mut queue = turns.lock();
+        self.set(&mut queue, 0, false);
+        queue.places -= 1;
+        queue.waiting.values().for_each(|it| it.wake.notify_one());
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::test_instant;
+    use crate::relay::group::Bounds;
 
     fn places<const N: usize>(max_in_flight: usize, has_rate_limit: bool) -> [Place; N] {
+        let limit = Arc::new(SharedLimit::new(Bounds { max: max_in_flight, timeout: None }));
         let turns = Arc::new(Turns::default());
-        [(); N].map(|()| Place::new(turns.clone(), Arc::default(), max_in_flight, has_rate_limit))
+        [(); N]
+            .map(|()| Place::new(turns.clone(), limit.clone(), Arc::default(), max_in_flight, has_rate_limit))
     }
 
     /// Whether the relay gets to start a request.
     fn starts(place: &mut Place) -> bool {
         let before = place.in_flight;
-        place.take_turn(before, RateLimiter::new(None), crate::clock::test_instant(), Some);
+        place.take_turn(before, RateLimiter::new(None), test_instant(), Some);
         place.in_flight > before
     }
 
@@ -204,8 +225,8 @@ mod tests {
     fn the_fewest_in_flight_go_first_and_under_a_rate_limit_the_longest_wait() {
         for has_rate_limit in [false, true] {
             let [mut slow, mut fast] = places(4, has_rate_limit);
-            slow.update(2, true);
-            fast.update(0, true);
+            slow.update(2, true, test_instant());
+            fast.update(0, true, test_instant());
             if has_rate_limit {
                 assert!(!starts(&mut fast) && starts(&mut slow));
             } else {

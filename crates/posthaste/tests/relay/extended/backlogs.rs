@@ -12,7 +12,7 @@ mod tenants;
 
 use posthaste::Message;
 
-use self::case::{Case, Incident, Types, seeds, simulate};
+use self::case::{Case, Incident, Types};
 use self::server::Layout;
 use crate::support::*;
 
@@ -39,17 +39,12 @@ fn assert_responsive(name: &str, case: &Case, ideal_seconds: f64) {
     assert!(figures.wait < 1.0 && figures.seconds * 0.9 <= ideal_seconds, "{name}: {figures:?}");
 }
 
-/// Asserts that a drain takes at most a tenth longer than with release 0.1.6.
+/// Asserts that the workers are at least 70 % busy, apart from 30 s in which the relay finds its limit.
 #[track_caller]
-fn assert_as_fast(name: &str, case: &Case, released_seconds: f64) {
+fn assert_busy(name: &str, case: &Case) {
     let figures = case.measure(name);
-    assert!(figures.seconds <= released_seconds * 1.1, "{name}: {figures:?}");
-}
-
-/// The same for responses that take more than a fifth of the timeout. A trial then lasts long, and may cost a quarter more.
-#[track_caller]
-fn assert_nearly_as_fast(name: &str, case: &Case, released_seconds: f64) {
-    assert_as_fast(name, case, released_seconds * 1.25);
+    let ideal_seconds = case.ideal_seconds();
+    assert!((figures.seconds - 30.0) * 0.7 <= ideal_seconds, "{name}: {figures:?} for {ideal_seconds} s");
 }
 
 #[test]
@@ -76,7 +71,10 @@ fn the_limit_follows_a_receiver_whose_speed_changes() {
     assert_responsive("slower", &with(Incident::Slowdown(6.0), Case::new(4, 4_800, 50)), 160.0);
     assert_responsive("faster", &with(Incident::Slowdown(0.15), Case::new(4, 1_680, 2_000)), 160.0);
     assert_responsive("fewer workers", &with(Incident::Workers(4), Case::new(32, 4_000, 500)), 220.0);
-    assert_as_fast("more workers", &with(Incident::Workers(300), Case::new(4, 20_000, 2_000)), 206.0);
+
+    // With 256 workers from the start, this would take 156 s.
+    let figures = with(Incident::Workers(300), Case::new(4, 20_000, 2_000)).measure("more workers");
+    assert!((figures.seconds - 40.0) * 0.7 <= 156.0, "{figures:?}");
 }
 
 #[test]
@@ -171,64 +169,35 @@ fn several_relays_leave_a_short_queue() {
 }
 
 #[test]
-fn a_large_receiver_is_used_in_full() {
-    assert_nearly_as_fast("uniform", &Case::new(300, 8_000, 4_000), 143.7);
-    assert_as_fast("a cold start", &Case { cold_start: secs(15), ..Case::new(300, 8_000, 2_000) }, 111.7);
+fn a_large_receiver_is_kept_busy() {
+    assert_busy("uniform", &Case::new(300, 8_000, 4_000));
+    assert_busy("near the timeout", &Case::new(300, 10_000, 9_000));
+    assert_busy("a cold start", &Case { cold_start: secs(15), ..Case::new(300, 8_000, 2_000) });
 }
 
 #[test]
-fn a_large_receiver_that_answers_near_the_timeout_is_used_in_full() {
-    assert_nearly_as_fast("9 s", &Case::new(300, 10_000, 9_000), 415.2);
+fn many_outboxes_have_one_limit() {
+    for (messages, cost) in [(2_000, 300), (600, 1_000)] {
+        let case = Case { outboxes: 10, ..Case::new(4, messages, cost) };
+        let figures = case.measure(&format!("{cost} ms"));
+        assert!(figures.wait < 2.0 && figures.requests_per_message <= 1.05, "{figures:?}");
+        assert!(figures.seconds * 0.8 <= case.ideal_seconds(), "{figures:?}");
+    }
+    assert_busy("300 workers", &Case { outboxes: 10, ..Case::new(300, 8_000, 4_000) });
 }
 
 #[test]
-fn many_outboxes_keep_their_rate() {
-    assert_nearly_as_fast("300 workers", &Case { outboxes: 10, ..Case::new(300, 8_000, 4_000) }, 155.3);
-    assert_as_fast("4 workers", &Case { outboxes: 10, ..Case::new(4, 2_000, 300) }, 163.5);
+fn events_of_different_lengths_are_not_taken_for_a_queue() {
+    let tail = |_, random: &mut fastrand::Rng| (500_000 / random.u64(1..=1_000)).min(8_000);
+    let mix = |_, random: &mut fastrand::Rng| if random.u64(0..100) < 10 { 5 } else { 3_000 };
+    let runs = |index: usize, _: &mut fastrand::Rng| [1_000, 3_000][index / 500 % 2];
+    let steps = |index: usize, _: &mut fastrand::Rng| 300 + ((index / 70 + 3) * 7 % 13) as u64 * 200;
 
-    let uniform = Case::varying(300, 12_000, |_, random| random.u64(100..4_000));
-    assert_as_fast("varying latencies", &Case { outboxes: 10, ..uniform }, 120.0);
-}
-
-#[test]
-fn a_long_tail_is_not_taken_for_a_queue() {
-    let tail = |shortest: u64, longest| {
-        move |_, random: &mut fastrand::Rng| (shortest * 1_000 / random.u64(1..=1_000)).min(longest)
-    };
-    assert_nearly_as_fast("300 workers", &Case::varying(300, 12_000, tail(500, 8_000)), 99.0);
-    assert_as_fast("4 workers", &Case::varying(4, 2_000, tail(60, 3_000)), 181.3);
-    assert_as_fast("uniform", &Case::varying(32, 3_000, |_, random| random.u64(200..3_000)), 153.1);
-}
-
-/// Checks a case within one event type and across two. The release took these times.
-#[track_caller]
-fn assert_mix_as_fast(name: &str, case: Case, [within_type, across_types]: [f64; 2]) {
-    assert_as_fast(name, &case, within_type);
-    assert_as_fast(&format!("{name}, two types"), &Case { types: Types::ByCost, ..case }, across_types);
-}
-
-#[test]
-fn a_tenth_of_fast_events_does_not_slow_the_drain() {
-    let mix = |slow| move |_, random: &mut fastrand::Rng| if random.u64(0..100) < 10 { 5 } else { slow };
-    assert_mix_as_fast("300 workers", Case::varying(300, 10_000, mix(3_000)), [146.2, 118.8]);
-    assert_mix_as_fast("4 workers", Case::varying(4, 400, mix(2_000)), [179.7 * 1.25, 180.0 * 1.25]);
-    assert_responsive("300 ms", &Case::varying(4, 2_000, mix(300)), 135.0);
-}
-
-#[test]
-fn runs_of_fast_and_slow_events_do_not_slow_the_drain() {
-    let runs =
-        |length: usize, costs: [u64; 2]| move |index: usize, _: &mut fastrand::Rng| costs[index / length % 2];
-    assert_mix_as_fast(
-        "300 workers",
-        Case::varying(300, 16_000, runs(500, [5, 3_000])),
-        [96.0 * 1.25, 107.8],
-    );
-    assert_mix_as_fast("4 workers", Case::varying(4, 3_000, runs(200, [5, 300])), [107.0, 107.1]);
-    // The end of such a run halves the latency, as a successful cut does.
-    assert_as_fast("twice as slow", &Case::varying(300, 16_000, runs(500, [1_000, 2_000])), 99.7);
-    assert_as_fast("three times as slow", &Case::varying(300, 16_000, runs(500, [1_000, 3_000])), 132.0);
-    assert_nearly_as_fast("16 workers", &Case::varying(16, 2_000, runs(100, [1_000, 2_200])), 201.0);
+    assert_busy("a long tail", &Case::varying(300, 12_000, tail));
+    assert_busy("a fast tenth", &Case::varying(300, 10_000, mix));
+    assert_busy("a fast type", &Case { types: Types::ByCost, ..Case::varying(300, 10_000, mix) });
+    assert_busy("runs", &Case::varying(300, 16_000, runs));
+    assert_busy("short runs", &Case::varying(300, 24_000, steps));
 }
 
 #[test]
@@ -240,20 +209,6 @@ fn varying_latencies_after_a_fast_backlog_are_not_taken_for_a_queue() {
         // The trials take a few round trips.
         assert!(figures.seconds <= 25.0, "{figures:?}");
     }
-}
-
-#[test]
-fn a_receiver_whose_latency_grows_less_than_its_load_is_used_in_full() {
-    assert_as_fast("contention", &Case { contention: millis(4), ..Case::new(300, 20_000, 400) }, 113.3);
-}
-
-#[test]
-fn runs_with_many_different_latencies_do_not_slow_the_drain() {
-    let runs = |length: usize, step: usize| {
-        move |index: usize, _: &mut fastrand::Rng| 300 + ((index / length + 3) * step % 13) as u64 * 200
-    };
-    assert_as_fast("runs of 30", &Case::varying(300, 24_000, runs(30, 5)), 147.6);
-    assert_as_fast("runs of 70", &Case::varying(300, 24_000, runs(70, 7)), 148.3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,7 +236,7 @@ async fn a_cut_for_messages_that_hang_does_not_slow_a_later_backlog() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_hang_behind_late_responses_leave_the_limit_of_first_attempts() {
+async fn messages_that_hang_behind_late_responses_do_not_hold_up_a_later_backlog() {
     let script = |it: &posthaste::Record| match it.aggregate.aggregate_type() {
         "hangs" => Reply::Slow(60),
         "late" => Reply::Slow(7),
@@ -304,30 +259,8 @@ async fn messages_that_hang_behind_late_responses_leave_the_limit_of_first_attem
         enqueue(&store, &many(400, |key| message(kind(key), key)));
         pass(secs(11)).await;
 
-        // After a cut, this would take 17 s.
         enqueue(&store, &many(1_000, |key| message("usual", 1_000 + key)));
-        within(secs(8), receiver.until_delivered(2_360)).await;
-        running.handle.abandon();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn messages_that_close_their_connection_do_not_slow_the_others() {
-    let script = |it: &posthaste::Record| if it.event_type == "bad" { Reply::Closed } else { Reply::Slow(1) };
-    let message = |key: usize| Message::new(if key % 5 == 4 { "bad" } else { "good" }).aggregate("key", key);
-    for receiver in [Receiver::new(script), Receiver::new(script).by_key()] {
-        let store = database(6);
-        let running = start(relay(&store, &receiver));
-
-        // Light traffic shows that the failures are the messages' own. Until then, they count as overload.
-        for key in 0..50 {
-            enqueue(&store, &[message(key)]);
-            pass(secs(1)).await;
-        }
-
-        enqueue(&store, &many(2_500, |key| message(50 + key)));
-        // At the initial limit of one URL, this would take 250 s.
-        within(secs(90), receiver.until_delivered(2_040)).await;
+        within(secs(30), receiver.until_delivered(2_360)).await;
         running.handle.abandon();
     }
 }

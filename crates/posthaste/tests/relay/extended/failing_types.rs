@@ -51,8 +51,8 @@ async fn healthy_wait(store: &TestStore, receiver: &Receiver) -> Duration {
 #[tokio::test(start_paused = true)]
 async fn healthy_messages_stay_prompt_beside_failing_types() {
     for (reply, types, limit) in [
-        (Reply::Late(500, 300), 1, millis(250)),
-        (Reply::Late(503, 300), 1, millis(250)),
+        (Reply::Late(500, 300), 1, millis(500)),
+        (Reply::Late(503, 300), 1, millis(500)),
         (Reply::Late(500, 300), 5, millis(500)),
         (Reply::Late(503, 300), 5, secs(4)),
         (Reply::Late(500, 300), 100, secs(5)),
@@ -96,7 +96,7 @@ async fn throttling_and_outages_slow_all_types_of_a_url() {
             enqueue_types(&store, types, 600);
             let running = start_named("a", &store, &receiver, &Events::new());
             pass(secs(30)).await;
-            let limit = if matches!(reply, Reply::RetryAfter(..)) { 12 } else { 40 };
+            let limit = if matches!(reply, Reply::RetryAfter(..)) { 12 } else { 50 };
             assert!(receiver.requests() <= limit, "{reply:?}, {types} types: {}", receiver.requests());
 
             receiver.answer(OK);

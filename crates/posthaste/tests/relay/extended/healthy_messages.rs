@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    FailureHint, FailureScope, Message, PublishError, Publisher, Record, RetryPolicy, State, async_trait,
+    FailureCause, FailureScope, Message, PublishError, Publisher, Record, RetryPolicy, State, async_trait,
 };
-use tokio::time::Instant;
 
 use crate::support::*;
 
@@ -76,7 +75,6 @@ async fn it_is_an_outage_if_every_target_of_the_process_fails() {
     }
 }
 
-/// A relay whose publisher refuses messages of the event type `bad`.
 /// A publisher without targets that fails the event type `bad`.
 #[derive(Clone)]
 struct Refusing(fn() -> PublishError);
@@ -97,7 +95,7 @@ async fn a_grace_period_of_the_publisher_applies_once_to_a_backlog() {
     let error = || {
         PublishError::failed("unroutable")
             .with_scope(FailureScope::Unknown)
-            .with_hint(FailureHint::GracePeriod(secs(60)))
+            .with_cause(FailureCause::Unroutable(secs(60)))
     };
     let store = database(4);
     let _relay = refusing(&store, error, RetryPolicy::immediate().max_attempts(5));
@@ -109,30 +107,6 @@ async fn a_grace_period_of_the_publisher_applies_once_to_a_backlog() {
     assert_eq!(attempts(&store, ids[0]), 0);
     pass(secs(8)).await;
     assert_eq!(count(&store, State::Dead), 3);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rotation_counts_no_attempts_until_it_is_overdue_or_disproved() {
-    let error = || {
-        PublishError::unavailable("401")
-            .with_scope(FailureScope::Target)
-            .with_hint(FailureHint::Rotating(secs(300)))
-    };
-    for (has_other_traffic, expected) in [(false, 300..320), (true, 5..30)] {
-        let (store, began) = (database(4), Instant::now());
-        let _relay = start(
-            relay(&store, &Refusing(error))
-                .retry(RetryPolicy::default().max_attempts(2))
-                .grace_period(secs(0)),
-        );
-        enqueue_one(&store, message("bad", 0));
-        pass(secs(5)).await;
-        if has_other_traffic {
-            enqueue_one(&store, message("good", 0));
-        }
-        within(Duration::from_mins(6), store.until(|store| count(store, State::Dead) == 1)).await;
-        assert!(expected.contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
-    }
 }
 
 fn unclear() -> PublishError {

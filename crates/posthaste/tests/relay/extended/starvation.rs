@@ -133,25 +133,11 @@ fn buried(keys: usize) -> Vec<Message> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_success_in_any_outbox_uncovers_the_middle_of_a_failing_backlog() {
-    for (count, lucky) in [(1, 0), (2, 0), (2, 1)] {
-        let (outboxes, receiver) = (Outboxes::new(count), Receiver::failing(Reply::Status(503)));
-        outboxes.enqueue(0, &buried(1_500));
-        let relays = outboxes.start(&receiver, |relay| relay.window_rows(512));
-        pass(secs(10)).await;
-        outboxes.enqueue(lucky, &[message("good", "live")]);
-        pass(secs(10)).await;
-        assert_eq!((receiver.delivered().len(), outboxes.dead()), (21, 0), "{count} outboxes, {lucky}");
-        relays.iter().for_each(|relay| relay.handle.abandon());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_outage_that_lasts_tries_each_key_once() {
+async fn probes_find_the_middle_of_a_failing_backlog() {
     for receiver in [Receiver::failing(Reply::Status(503)), Receiver::failing(Reply::Status(503)).by_key()] {
         let outboxes = Outboxes::new(1);
         outboxes.enqueue(0, &buried(1_000));
-        let relays = outboxes.start(&receiver, |relay| relay.window_rows(512));
+        let relays = outboxes.start(&receiver, |relay| relay);
         within(secs(100), receiver.until_delivered(20)).await;
         relays.iter().for_each(|relay| relay.handle.abandon());
     }

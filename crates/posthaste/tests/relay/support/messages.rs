@@ -150,3 +150,10 @@ async fn token(store: &MemoryStore, relay: RelayId, destinations: Vec<String>) -
     let is_first = |lease: &&LaneLease| lease.lane == Lane(0);
     leases.lanes.iter().find(is_first).expect("the relay holds the lane").token
 }
+
+/// Does what `posthaste resume` does for a destination that is not paused.
+pub(crate) async fn resume(store: &TestStore) {
+    let operations = posthaste::ops::Operations::new(std::sync::Arc::new(store.memory().clone()));
+    operations.end_stored_waits("default", "operator").await.expect("the store works");
+    store.memory().end_backoff().await.expect("the store works");
+}

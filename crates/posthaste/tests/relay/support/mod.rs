@@ -6,6 +6,7 @@ mod messages;
 mod outboxes;
 mod receiver;
 mod routes;
+mod simulation;
 mod store;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ pub(crate) use self::messages::*;
 pub(crate) use self::outboxes::Outboxes;
 pub(crate) use self::receiver::{OK, Receiver, Reply};
 pub(crate) use self::routes::*;
+pub(crate) use self::simulation::{pick, seeds, simulate};
 pub(crate) use self::store::{Fault, Op, TestStore};
 
 /// A memory outbox on virtual time.

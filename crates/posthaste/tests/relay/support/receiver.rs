@@ -5,8 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use posthaste::{
-    FailureClass, FailureHint, FailureScope, MessageId, PublishError, Publisher, PublisherLimits, Record,
-    async_trait,
+    FailureCause, FailureScope, MessageId, PublishError, Publisher, PublisherLimits, Record, async_trait,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -28,6 +27,35 @@ pub(crate) enum Reply {
     Closed,
     /// A broker's queue is full.
     Nack,
+}
+
+impl Reply {
+    /// The error of a publisher that gets this reply, or does not wait for it.
+    pub(crate) fn error(self) -> PublishError {
+        let unclear = |error: PublishError, cause| error.with_scope(FailureScope::Unknown).with_cause(cause);
+        match self {
+            Self::Status(429) => PublishError::throttled(None, "HTTP 429").with_scope(FailureScope::Target),
+            Self::Status(status @ (502 | 503)) => {
+                unclear(PublishError::throttled(None, format!("HTTP {status}")), FailureCause::Busy)
+            }
+            Self::Status(status) => {
+                let cause =
+                    if matches!(status, 401 | 404) { FailureCause::Denied } else { FailureCause::Error };
+                unclear(PublishError::failed(format!("HTTP {status}")), cause)
+            }
+            Self::RetryAfter(status @ 503, seconds) => {
+                Self::Status(status).error().with_scope(FailureScope::Target).with_retry_after(secs(seconds))
+            }
+            Self::RetryAfter(status, seconds) => Self::Status(status).error().with_retry_after(secs(seconds)),
+            Self::Late(status, _) => Self::Status(status).error(),
+            Self::Slow(_) => unclear(PublishError::unavailable("timed out"), FailureCause::Timeout),
+            Self::Refused => PublishError::unavailable("connection refused"),
+            Self::Closed => {
+                unclear(PublishError::unavailable("connection closed"), FailureCause::Disconnected)
+            }
+            Self::Nack => PublishError::backpressure(millis(100), "nacked").with_scope(FailureScope::Target),
+        }
+    }
 }
 
 pub(crate) const OK: Reply = Reply::Status(200);
@@ -180,32 +208,14 @@ impl Receiver {
         if timeout(TIMEOUT, sleep_until(done)).await.is_err() {
             return Err(self.timeout_error());
         }
-        let failure = |status| match status {
-            429 => PublishError::throttled(None, "HTTP 429").with_scope(FailureScope::Target),
-            503 => PublishError::throttled(None, "HTTP 503").with_scope(FailureScope::Unknown),
-            401 | 404 => PublishError::failed(format!("HTTP {status}"))
-                .with_scope(FailureScope::Unknown)
-                .with_hint(FailureHint::Denied),
-            _ => PublishError::failed(format!("HTTP {status}")).with_scope(FailureScope::Unknown),
-        };
         match reply {
             OK => {}
             Reply::Slow(seconds) => sleep(secs(seconds)).await,
-            Reply::Status(status) => return Err(failure(status)),
-            Reply::Late(status, delay) => {
+            Reply::Late(_, delay) => {
                 sleep(millis(delay)).await;
-                return Err(failure(status));
+                return Err(reply.error());
             }
-            Reply::RetryAfter(status, seconds) => return Err(failure(status).with_retry_after(secs(seconds))),
-            Reply::Refused => return Err(PublishError::unavailable("connection refused")),
-            Reply::Closed => {
-                return Err(PublishError::unavailable("connection closed").with_scope(FailureScope::Unknown));
-            }
-            Reply::Nack => {
-                return Err(
-                    PublishError::backpressure(millis(100), "nacked").with_scope(FailureScope::Target)
-                );
-            }
+            _ => return Err(reply.error()),
         }
         let mut state = self.state();
         state.delivered.push(record.id);
@@ -217,14 +227,11 @@ impl Receiver {
 #[async_trait]
 impl Publisher for Receiver {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        self.post(&record).await.map_err(|error| {
-            let is_of_key = self.has_key && error.class() != FailureClass::Unavailable;
-            if is_of_key { error.with_key_target(record.aggregate.aggregate_id()) } else { error }
-        })
+        self.post(&record).await.map_err(|error| if self.has_key { error.confined_to_key() } else { error })
     }
 
     fn timeout_error(&self) -> PublishError {
-        PublishError::unavailable("timed out").with_scope(FailureScope::Unknown)
+        Reply::Slow(0).error()
     }
 
     fn target(&self, record: &Record) -> Option<String> {

@@ -14,20 +14,12 @@ pub(super) use self::held::Allowance;
 use self::held::Held;
 pub(super) use self::quota::Quota;
 use super::invariant::ensure;
-use super::protocol::{Attempt, QueueKey, Start, Ticket};
+use super::protocol::{Attempt, QueueKey, Ticket};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
-use crate::relay::group::SuspectOrder;
-use crate::relay::scope::Scope;
-
-/// Which of the waiting records to start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Pick {
-    Oldest,
-    Newest,
-}
+use crate::relay::group::{Start, SuspectOrder};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -143,11 +135,8 @@ struct Share {
     held: BTreeMap<QueueKey, Held>,
     /// The number of requests in flight.
     in_flight: usize,
-    /// The part of those requests whose records have failed before.
-    repeats: usize,
     /// The number of records in those requests, without the first of each.
     batched: usize,
-    in_flight_by_target: HashMap<Scope, usize>,
 }
 
 impl Share {
@@ -163,12 +152,7 @@ impl Share {
                     self.held.remove(&queue_key);
                 }
             }
-            Stage::InFlight => {
-                self.in_flight -= 1;
-                self.repeats -= usize::from(queue_key.is_repeat);
-                let count = self.in_flight_by_target.entry(queue_key.scope);
-                count.and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
-            }
+            Stage::InFlight => self.in_flight -= 1,
             Stage::Batched => self.batched -= 1,
             Stage::Queued | Stage::Finished => {}
         }
@@ -194,9 +178,7 @@ impl Buffer {
             ready: VecDeque::new(),
             held: BTreeMap::new(),
             in_flight: 0,
-            repeats: 0,
             batched: 0,
-            in_flight_by_target: HashMap::new(),
         };
 
         Self {
@@ -286,23 +268,6 @@ impl Buffer {
         self.shares[dest].in_flight
     }
 
-    pub(super) fn repeats_in_flight(&self, dest: usize) -> usize {
-        self.shares[dest].repeats
-    }
-
-    /// The targets that have requests in flight, with their number.
-    pub(super) fn busy_targets(&self, dest: usize) -> impl Iterator<Item = (Scope, usize)> {
-        self.shares[dest].in_flight_by_target.iter().map(|(scope, count)| (*scope, *count))
-    }
-
-    pub(super) fn in_flight_at(&self, dest: usize, scope: Scope) -> usize {
-        let share = &self.shares[dest];
-        match scope {
-            Scope::Destination => share.in_flight,
-            Scope::Target(_) => share.in_flight_by_target.get(&scope).copied().unwrap_or(0),
-        }
-    }
-
     pub(super) fn is_in_flight(&self, ticket: Ticket) -> bool {
         self.entries
             .get(&ticket.id)
@@ -313,10 +278,9 @@ impl Buffer {
         !self.shares[dest].ready.is_empty()
     }
 
-    pub(super) fn next_ready(&self, dest: usize, pick: Pick) -> Option<(MessageId, QueueKey)> {
-        let ready = &self.shares[dest].ready;
-        let id = if pick == Pick::Oldest { ready.front() } else { ready.back() }?;
-        Some((*id, self.entries[id].metadata.queue_key))
+    /// The ready records, oldest first.
+    pub(super) fn ready(&self, dest: usize) -> impl Iterator<Item = (MessageId, QueueKey)> {
+        self.shares[dest].ready.iter().map(|id| (*id, self.entries[id].metadata.queue_key))
     }
 
     pub(super) fn waiting(&self, id: MessageId) -> Option<Waiting<'_>> {
@@ -598,13 +562,7 @@ impl Buffer {
                 held.ids.push_back(id);
                 held.bytes += bytes;
             }
-            Stage::InFlight => {
-                share.in_flight += 1;
-                share.repeats += usize::from(queue_key.is_repeat);
-                if queue_key.scope.is_target() {
-                    *share.in_flight_by_target.entry(queue_key.scope).or_default() += 1;
-                }
-            }
+            Stage::InFlight => share.in_flight += 1,
             Stage::Batched => share.batched += 1,
             Stage::Queued | Stage::Finished => {}
         }

@@ -11,6 +11,8 @@ use crate::relay::group::Claim;
 const SLOW_RECORD: Duration = Duration::from_micros(200);
 /// It is slow if a record takes this many times as long. Reading records twice then costs no throughput.
 const SLOW_FACTOR: u128 = 2;
+/// It crawls below 200 records a second.
+const CRAWLING_FACTOR: u128 = 25;
 /// A congested share has the time to read each record this often.
 const READS_PER_RECORD: u128 = 2;
 const CONGESTION_PERIOD: Duration = Duration::from_secs(10);
@@ -174,6 +176,11 @@ impl Quota {
     /// Whether the current congestion is severe.
     pub(crate) fn is_slow(&self) -> bool {
         self.slowness >= SLOW_FACTOR
+    }
+
+    /// Whether it drains so slowly that any backlog in it delays the other targets for long.
+    pub(crate) fn is_crawling(&self) -> bool {
+        self.slowness >= CRAWLING_FACTOR
     }
 
     /// Whether it drains so slowly that this many cursors can each read all rows.

@@ -13,7 +13,7 @@ const CURSOR_IDLE: Duration = Duration::from_secs(30);
 
 /// What a queue may hold in memory. `None`: only the share limits it.
 ///
-/// The queues that are failing or, under congestion, at their concurrency limit divide a quarter of the share.
+/// Once the share has filled up, the queues that are failing or at their concurrency limit divide a quarter of it.
 pub(super) fn allowance(
     health: &HealthTracker,
     buffer: &Buffer,
@@ -21,17 +21,19 @@ pub(super) fn allowance(
     queue_key: QueueKey,
     now: Instant,
 ) -> Option<Allowance> {
+    let is_congested = buffer.quota(dest).is_congested();
+    if !is_congested && !health.has_overflowed(queue_key.scope) {
+        return None;
+    }
+
     // If only the newest records may succeed, the oldest must not keep them from being read.
-    let keeps_newest = health.admission().needs_newest(queue_key);
+    let keeps_newest = health.needs_newest(queue_key);
     if queue_key == QueueKey::default() && !keeps_newest {
         return None;
     }
 
     let queues = buffer.held(dest).len().max(health.circuits().failing_targets()).max(2);
-    let may_delay_others = || {
-        health.circuits().is_failing(queue_key.scope)
-            || (buffer.quota(dest).is_congested() && may_defer(health, buffer, dest, queue_key, now))
-    };
+    let may_delay_others = || is_congested && may_defer(health, buffer, dest, queue_key, now);
     let takes_one = match health.circuits().probe_at(queue_key) {
         Some(probe_at) => now >= probe_at,
         None if keeps_newest || buffer.held_size(dest, queue_key).rows > 0 && may_delay_others() => true,
@@ -55,7 +57,7 @@ fn may_defer(
     queue_key: QueueKey,
     now: Instant,
 ) -> bool {
-    if !health.circuits().is_paced(queue_key.scope, now) || health.admission().yields(queue_key, buffer) {
+    if !health.follows_latency(queue_key, buffer, now) {
         return true;
     }
 

@@ -10,8 +10,8 @@ use std::time::Instant;
 use self::allowance::{TargetCursors, allowance};
 use self::batch::Batch;
 use self::recovery::Recovery;
-use super::buffer::{Allowance, Buffer, Metadata, Pick, Waiting};
-use super::health::HealthTracker;
+use super::buffer::{Allowance, Buffer, Metadata, Waiting};
+use super::health::{Choice, HealthTracker};
 use super::protocol::{Attempt, DestinationStatus, QueueKey, TARGET_CURSORS};
 use crate::id::MessageId;
 use crate::record::Record;
@@ -54,25 +54,32 @@ pub(super) struct Dispatcher {
 }
 
 impl Dispatcher {
-    pub(super) fn new(config: Arc<Config>, now: Instant) -> Self {
+    pub(super) fn new(config: Arc<Config>, random: &mut fastrand::Rng, now: Instant) -> Self {
         let member = &config.member;
         let destinations = config.destinations.iter();
         let gates = destinations.clone().enumerate().map(|(dest, destination)| Gate {
             paused: None,
-            health: HealthTracker::new(dest, &config, now),
+            health: HealthTracker::new(dest, &config, random.fork(), now),
             lane_share: 1.0,
             cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
             lingers_until: None,
             awaits_turn: false,
         });
-        let places = destinations.map(|destination| {
+        let gates: Vec<_> = gates.collect();
+        let places = destinations.zip(&gates).map(|(destination, gate)| {
             let turns = member.turns(&destination.name, destination.has_own_limit);
             let has_rate_limit = destination.rate_limit.is_some();
-            Place::new(turns, member.wake.clone(), destination.max_in_flight, has_rate_limit)
+            Place::new(
+                turns,
+                gate.health.limit(),
+                member.wake.clone(),
+                destination.max_in_flight,
+                has_rate_limit,
+            )
         });
 
-        Self { gates: gates.collect(), places: places.collect(), recovery: Recovery::new(member), config }
+        Self { places: places.collect(), gates, recovery: Recovery::new(member), config }
     }
 
     pub(super) fn recovery(&mut self) -> &mut Recovery {
@@ -101,7 +108,6 @@ impl Dispatcher {
         for gate in &mut self.gates {
             gate.awaits_turn = false;
         }
-        self.share_failing_slots(buffer, now);
         self.recovery.reset();
 
         // Suspects go first. Nothing else starts while more of them are being collected.
@@ -114,7 +120,7 @@ impl Dispatcher {
 
         let gate = &mut self.gates[dest];
         let attempt = buffer.start(batch.first, &batch.followers, gate.health.next_start(now))?;
-        gate.health.started(&attempt, buffer, gate.lane_share * self.places[dest].share());
+        gate.health.started(&attempt, buffer, &mut self.places[dest].failing, gate.lane_share);
         gate.limiter = batch.limiter;
         self.recovery.started(&attempt);
         Some(attempt)
@@ -135,7 +141,7 @@ impl Dispatcher {
                 continue;
             }
 
-            let Some(first) = self.choose_unpaused(dest, buffer, now) else { continue };
+            let Some(first) = self.choose(dest, buffer, now) else { continue };
             let Some(record) = buffer.waiting(first) else { continue };
             if self.recovery.admits(record, buffer, now)
                 && let Some(batch) = self.due_batch(dest, first, buffer, may_linger, now)
@@ -146,14 +152,17 @@ impl Dispatcher {
         None
     }
 
-    /// Like [`choose`](Self::choose), but also applies the pauses and recoveries that other relays of the group have seen.
-    fn choose_unpaused(&mut self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
+    /// The record to start next. It also applies the pauses that other relays of the group were asked for.
+    fn choose(&mut self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
         loop {
-            let id = self.choose(dest, buffer, now)?;
+            let Gate { health, awaits_turn, .. } = &mut self.gates[dest];
+            let choice = health.choose(buffer, &self.places[dest].failing, now);
+            *awaits_turn = choice == Choice::AwaitsSlot;
+            let Choice::Record(id) = choice else { return None };
+
             let Waiting { record, queue_key, .. } = buffer.waiting(id)?;
             let name = || self.config.destinations[dest].targets.of(record).unwrap_or_default();
-            let health = &mut self.gates[dest].health;
-            if !health.learn_from_group(queue_key.scope, name, now) {
+            if !health.adopt_pause(queue_key.scope, name, now) {
                 return Some(id);
             }
         }
@@ -191,18 +200,11 @@ impl Dispatcher {
 
     /// Tells the group what this relay has in flight and waits for, once nothing more can start.
     pub(super) fn end_turns(&mut self, buffer: &Buffer, now: Instant) {
-        // The last search may have held the first record of a failing target.
-        self.share_failing_slots(buffer, now);
-        for (dest, (gate, place)) in self.gates.iter().zip(&mut self.places).enumerate() {
-            place.update(buffer.in_flight_to(dest), gate.awaits_turn);
+        for (dest, (gate, place)) in self.gates.iter_mut().zip(&mut self.places).enumerate() {
+            gate.health.end_turn(buffer, &mut place.failing, gate.paused == Some(false), now);
+            place.update(buffer.in_flight_to(dest), gate.awaits_turn, now);
         }
         self.recovery.report(buffer, now);
-    }
-
-    fn share_failing_slots(&mut self, buffer: &Buffer, now: Instant) {
-        for (gate, place) in self.gates.iter_mut().zip(&mut self.places) {
-            gate.health.share_failing_slots(buffer, place, gate.paused == Some(false), now);
-        }
     }
 
     /// The batch that begins with a record. A retry, a probe and a suspect go alone.
@@ -223,7 +225,7 @@ impl Dispatcher {
         if let Some(batching) = &self.config.destinations[dest].batching
             && self.recovery.allows_batches()
             && let Some(first) = buffer.waiting(first)
-            && !health.circuits().is_blocked(first.queue_key)
+            && !health.circuits().is_paced(first.queue_key)
         {
             let limit = health.batch_limit(first.queue_key.scope);
             let batching = batching.max_bytes(batching.max_bytes.min(limit.bytes));
@@ -238,48 +240,6 @@ impl Dispatcher {
         buffer.in_flight_to(dest) < self.config.destinations[dest].max_in_flight
             && gate.paused == Some(false)
             && gate.limiter.not_before(now).is_none()
-    }
-
-    /// The record that has waited longest, among those whose target takes one now. Ready records of other targets are held.
-    fn choose(&self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
-        let admission = &self.gates[dest].health.admission();
-        let mut ready = None;
-        if buffer.has_ready(dest)
-            && let Some(pick) = admission.permit(QueueKey::default(), buffer, now)
-        {
-            while let Some((id, queue_key)) = buffer.next_ready(dest, pick) {
-                if !admission.yields(queue_key, buffer)
-                    && admission.permit(queue_key, buffer, now) == Some(pick)
-                {
-                    ready = Some(id);
-                    break;
-                }
-                buffer.hold(id);
-            }
-            if pick == Pick::Newest && ready.is_some() {
-                return ready;
-            }
-        }
-
-        let buffer = &*buffer;
-        let held = |yields: bool| {
-            let queues = buffer
-                .held(dest)
-                .filter(move |(queue_key, _)| admission.yields(*queue_key, buffer) == yields);
-            queues.filter_map(|(queue_key, queue)| match admission.permit(queue_key, buffer, now)? {
-                Pick::Oldest => queue.front().copied(),
-                Pick::Newest => queue.iter().copied().max_by_key(|id| buffer.position(*id)),
-            })
-        };
-        let better = |first, second| {
-            if admission.tests_with_newest(buffer, now) {
-                std::cmp::max_by_key(first, second, |id| buffer.position(*id))
-            } else {
-                buffer.earlier(first, second)
-            }
-        };
-        let next = held(false).chain(ready).reduce(better).or_else(|| held(true).reduce(better))?;
-        Some(admission.preferred_to_repeat(next, buffer, now).unwrap_or(next))
     }
 
     /// Records a request that succeeded. Returns whether rows that wait for a sweep can now be delivered.
@@ -297,8 +257,8 @@ impl Dispatcher {
 
     /// The held records that must return to the table.
     pub(super) fn overflow(&self, buffer: &mut Buffer, now: Instant) -> Vec<(MessageId, Metadata)> {
-        for (dest, gate) in self.gates.iter().enumerate() {
-            if gate.health.admission().needs_newest(QueueKey::default()) {
+        for dest in 0..self.gates.len() {
+            if self.allowance(dest, QueueKey::default(), buffer, now).is_some() {
                 buffer.hold_ready(dest);
             }
         }
@@ -317,13 +277,7 @@ impl Dispatcher {
     }
 
     /// The target cursor that is to read a row beyond its queue's allowance. Without one, a sweep finds the row.
-    pub(super) fn defer(
-        &mut self,
-        dest: usize,
-        queue_key: QueueKey,
-        is_scheduled: bool,
-        now: Instant,
-    ) -> Option<usize> {
+    pub(super) fn defer(&mut self, dest: usize, queue_key: QueueKey, is_scheduled: bool) -> Option<usize> {
         let gate = &mut self.gates[dest];
         if !queue_key.is_repeat
             && !is_scheduled
@@ -332,7 +286,7 @@ impl Dispatcher {
             return Some(dest * TARGET_CURSORS + cursor);
         }
 
-        gate.health.swept(queue_key.scope, now);
+        gate.health.swept(queue_key.scope);
         None
     }
 
@@ -340,7 +294,7 @@ impl Dispatcher {
     pub(super) fn is_draining(&self, cursor: usize, now: Instant) -> bool {
         let gate = &self.gates[cursor / TARGET_CURSORS];
         let owner = gate.cursors.active_owner(cursor % TARGET_CURSORS, now);
-        owner.is_some_and(|scope| !gate.health.admission().needs_newest(QueueKey { scope, is_repeat: false }))
+        owner.is_some_and(|scope| !gate.health.needs_newest(QueueKey { scope, is_repeat: false }))
     }
 
     /// How many rows a target cursor should read now.

@@ -599,13 +599,15 @@ impl LaneReader {
         let queue_key = context.dispatcher.queue_key(dest, record);
         let allowance = context.dispatcher.allowance(dest, queue_key, context.buffer, context.now);
         if allowance.is_some_and(|allowance| !context.buffer.may_hold(dest, queue_key, record, allowance)) {
-            let cursor = context.dispatcher.defer(dest, queue_key, record.held_back, context.now);
+            let cursor = context.dispatcher.defer(dest, queue_key, record.held_back);
             return Err(Refusal::Target(cursor.map_or(Cursor::NextSweep, Cursor::Target)));
         }
 
         // A target's cursor reads a run of its records. Holding them lets the allowance limit that run.
         let is_from_run = matches!(context.job, Job::Target(_)) && queue_key.scope.is_target();
-        Ok(Placement { dest, token, queue_key, is_held: allowance.is_some() || is_from_run })
+        // A repeat takes its turn among the held records, but only a ready record becomes a suspect.
+        let has_own_turn = queue_key.is_repeat && context.dispatcher.recovery().wanted().is_none();
+        Ok(Placement { dest, token, queue_key, is_held: allowance.is_some() || is_from_run || has_own_turn })
     }
 
     /// Defers the part of a span that the tail has covered. The tail itself finds the rest.

@@ -329,7 +329,7 @@ impl Fetcher {
     /// Evicts the held records beyond the allowance of their target.
     fn trim_targets(&mut self, buffer: &mut Buffer, dispatcher: &mut Dispatcher, now: Instant) {
         for (id, record) in dispatcher.overflow(buffer, now) {
-            let cursor = dispatcher.defer(record.dest, record.queue_key, record.scheduled, now);
+            let cursor = dispatcher.defer(record.dest, record.queue_key, record.scheduled);
             if let Some(lane) = self.lanes.get_mut(&record.lane) {
                 lane.evict_waiting(buffer, id, &record, cursor.map_or(Cursor::NextSweep, Cursor::Target));
             }

@@ -26,7 +26,7 @@ impl Harness {
         let config = Arc::new(Config { routing, ..Config::with_window(8) });
         let now = crate::clock::test_instant();
         let buffer = Buffer::new(&config);
-        let dispatcher = Dispatcher::new(config.clone(), now);
+        let dispatcher = Dispatcher::new(config.clone(), &mut fastrand::Rng::with_seed(1), now);
         Self { config, lane: LaneReader::new(Lane(0), vec![Some(1)]), buffer, dispatcher, now }
     }
 

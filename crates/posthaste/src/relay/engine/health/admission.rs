@@ -1,178 +1,281 @@
-//! Decides which of a destination's queues may start a request now.
+//! Decides which of a destination's waiting records starts next.
 //!
 //! The [parent module](super) defines the terms.
 
+use std::collections::VecDeque;
 use std::time::Instant;
 
 use super::blame::Judge;
 use super::circuit::Circuit;
 use super::circuits::Circuits;
 use super::flood::Flood;
-use super::repeats::RepeatOrder;
-use super::slots::SharedSlots;
+use super::load::Load;
+use super::probes::Probes;
 use crate::id::MessageId;
-use crate::relay::engine::buffer::{Buffer, Pick};
-use crate::relay::engine::protocol::QueueKey;
+use crate::relay::engine::buffer::Buffer;
+use crate::relay::engine::protocol::{Attempt, QueueKey};
+use crate::relay::group::{FailingPlace, Limit, Permit};
 use crate::relay::scope::Scope;
 
-/// A read-only view of a destination's health, for the dispatcher.
+/// After this many other starts, a doubtful record goes first, because it may have been repaired. Without one, a flood does.
+const STARTS_PER_TURN: usize = 3;
+/// This many of the latest records of a queue are searched for the one that has failed least often.
+const SEARCHED_RECORDS: usize = 64;
+
+/// Which records go first, in that order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Precedence {
+    Usual,
+    /// Their target's backlog would delay the other targets for long.
+    Flood,
+    /// They are repeats, or their target keeps failing.
+    Doubtful,
+}
+
+/// What a destination's earlier starts mean for the next one.
+#[derive(Debug)]
+pub(super) struct Order {
+    flood: Flood,
+    probes: Probes,
+    /// The starts since such a turn.
+    usual_starts: usize,
+    /// Whether a request was refused since the latest success.
+    pub(super) was_refused: bool,
+    random: fastrand::Rng,
+    /// Whether it is the turn of a doubtful record, which has not started yet.
+    pub(super) awaits_failing_slot: bool,
+}
+
+impl Order {
+    pub(super) fn new(mut random: fastrand::Rng) -> Self {
+        let probes = Probes::new(random.u16(..));
+        Self {
+            flood: Flood::default(),
+            probes,
+            usual_starts: STARTS_PER_TURN,
+            was_refused: false,
+            random,
+            awaits_failing_slot: false,
+        }
+    }
+
+    fn is_turn(&self) -> bool {
+        self.usual_starts >= STARTS_PER_TURN
+    }
+
+    pub(super) fn started(&mut self, attempt: &Attempt, precedence: Precedence, buffer: &Buffer) {
+        let Attempt { record, queue_key, .. } = attempt;
+        let takes_turn =
+            precedence == Precedence::Doubtful || (precedence == Precedence::Flood && self.is_turn());
+        self.usual_starts = if takes_turn { 0 } else { self.usual_starts.saturating_add(1) };
+        self.awaits_failing_slot &= precedence != Precedence::Doubtful;
+        self.probes.started(record.id, record.position);
+        if !queue_key.is_repeat {
+            // A batch needs the buffer to fill, and only a sweep would find a scheduled record again.
+            let may_flood = attempt.followers.is_empty() && !buffer.is_scheduled(record.id);
+            self.flood.started(may_flood.then_some(queue_key.scope));
+        }
+    }
+
+    pub(super) fn accepted(&mut self, attempt: &Attempt) {
+        self.probes.accepted(attempt.record.id, attempt.record.position);
+        // Retries that succeed need not wait for a turn. After a refusal, the worker that has become free shows whether they do.
+        if std::mem::take(&mut self.was_refused) || attempt.queue_key.is_repeat {
+            self.usual_starts = STARTS_PER_TURN;
+        }
+    }
+}
+
+/// A read-only view of a destination's health.
+#[derive(Clone, Copy)]
 pub(crate) struct Admission<'a> {
     pub(super) dest: usize,
-    /// The scope of the endpoint, if all targets share one.
-    pub(super) shared_endpoint: Option<Scope>,
+    pub(super) has_one_endpoint: bool,
     pub(super) circuits: &'a Circuits,
+    pub(super) load: &'a Load,
     pub(super) judge: &'a Judge,
-    pub(super) slots: Option<&'a SharedSlots>,
-    pub(super) flood: &'a Flood,
-    pub(super) repeats: &'a RepeatOrder,
+}
+
+/// The state of the destination as a whole during one choice.
+#[derive(Clone, Copy)]
+pub(super) struct Opening {
+    /// What its limit allows, and the least share of retries in it.
+    pub(super) permit: Permit,
+    pub(super) retry_share: usize,
+    pub(super) is_slow: bool,
+    pub(super) now: Instant,
 }
 
 impl Admission<'_> {
-    /// Whether only the newest records of a queue may succeed.
-    pub(crate) fn needs_newest(&self, queue_key: QueueKey) -> bool {
-        let needs_newest = |scope| self.circuits.get(scope).is_some_and(Circuit::needs_newest);
-        !queue_key.is_repeat
-            && (self.shared_endpoint.is_some_and(needs_newest) || needs_newest(queue_key.scope))
-    }
-
-    /// Whether the destination is to be tested with the newest record of all its targets.
-    pub(crate) fn tests_with_newest(&self, buffer: &Buffer, now: Instant) -> bool {
-        let fails_as_one = self.shared_endpoint.is_some() || self.circuits.whole.needs_newest();
-        fails_as_one && self.permit(QueueKey::default(), buffer, now) == Some(Pick::Newest)
-    }
-
-    /// Whether a queue has low priority, so that its records start only if no others can.
-    pub(crate) fn yields(&self, queue_key: QueueKey, buffer: &Buffer) -> bool {
-        match self.slots {
-            Some(slots) => slots.prefers_healthy() && self.keeps_failing(queue_key),
-            None => self.is_flooding(queue_key.scope, buffer),
-        }
-    }
-
-    /// Whether a target's backlog would delay the other targets for long. The buffer then keeps only a limited number
-    /// of its records. A cursor of that target reads the others from the table again.
-    fn is_flooding(&self, scope: Scope, buffer: &Buffer) -> bool {
-        scope.is_target() && self.flood.is_of(scope) && buffer.quota(self.dest).is_slow()
-    }
-
-    /// Whether a queue competes for the shared slots as a failing one.
-    pub(super) fn keeps_failing(&self, QueueKey { scope, is_repeat }: QueueKey) -> bool {
-        match scope {
-            Scope::Destination => is_repeat && self.circuits.is_blocking_all(scope),
-            Scope::Target(_) => self.circuits.keeps_failing(scope),
-        }
-    }
-
-    /// Whether the oldest record that waits only for a request slot belongs to a failing target.
-    pub(super) fn is_failing_target_next(&self, buffer: &Buffer, now: Instant) -> bool {
-        let held = buffer.held(self.dest).filter_map(|(queue_key, ids)| Some((*ids.front()?, queue_key)));
-        let oldest = held
-            .chain(buffer.next_ready(self.dest, Pick::Oldest))
-            .filter(|(_, queue_key)| self.needs_only_slot(*queue_key, buffer, now))
-            .reduce(
-                |first, second| if buffer.earlier(first.0, second.0) == first.0 { first } else { second },
-            );
-        oldest.is_some_and(|(_, queue_key)| queue_key.scope.is_target() && self.keeps_failing(queue_key))
-    }
-
-    /// Whether a queue's next record could start now if a request slot were free.
-    fn needs_only_slot(&self, queue_key: QueueKey, buffer: &Buffer, now: Instant) -> bool {
-        let permits = |scope, is_repeat| {
-            let is_in_flight = |ticket| buffer.is_in_flight(ticket);
-            self.circuits.get(scope).is_none_or(|it| it.permit(is_repeat, 0, is_in_flight, now).is_some())
+    /// Whether the oldest records of a queue must make room for the newest, which are more likely to succeed.
+    pub(super) fn needs_newest(self, QueueKey { scope, is_repeat }: QueueKey) -> bool {
+        let needs_newest = |scope| {
+            let breaker = self.circuits.get(scope).and_then(|circuit| circuit.blocker(false));
+            breaker.is_some_and(|it| it.is_confirmed() && !it.is_declared())
+                || self.load.is(scope, Limit::is_timing_out)
         };
-        !self.has_better_probe(queue_key, buffer)
-            && permits(Scope::Destination, false)
-            && permits(queue_key.scope, queue_key.is_repeat)
+        !is_repeat && (needs_newest(scope) || (self.has_one_endpoint && needs_newest(Scope::Destination)))
     }
 
-    /// Whether these repeats must wait, because a record that has not failed yet is available to test the open circuit.
-    fn has_better_probe(&self, queue_key: QueueKey, buffer: &Buffer) -> bool {
-        let has_first_tries = || {
-            buffer.held_size(self.dest, QueueKey { is_repeat: false, ..queue_key }).rows > 0
-                || (!queue_key.scope.is_target() && buffer.has_ready(self.dest))
-        };
-        queue_key.is_repeat && self.circuits.is_blocking_all(queue_key.scope) && has_first_tries()
+    pub(super) fn is_doubtful(self, queue_key: QueueKey) -> bool {
+        queue_key.is_repeat || self.circuits.keeps_failing(queue_key.scope)
     }
 
-    /// Which record of a queue may start now, if any.
-    pub(crate) fn permit(&self, queue_key: QueueKey, buffer: &Buffer, now: Instant) -> Option<Pick> {
-        let dest = self.dest;
-        let QueueKey { scope, is_repeat } = queue_key;
-        let has_target = scope.is_target();
-        if self.has_better_probe(queue_key, buffer) {
-            return None;
-        }
-
-        let admits_repeat = |scope| {
-            self.circuits
-                .get(scope)
-                .is_none_or(|it| it.concurrency.admits_repeat(buffer.in_flight_at(dest, scope)))
+    pub(super) fn precedence(self, queue_key: QueueKey, order: &Order, buffer: &Buffer) -> Precedence {
+        let quota = buffer.quota(self.dest);
+        let is_flooding = |limit: &Limit| {
+            order.flood.is_of(queue_key.scope)
+                || (order.flood.is_possible() && quota.is_crawling() && limit.in_flight() > 0)
         };
-        if is_repeat && !(admits_repeat(scope) && admits_repeat(Scope::Destination)) {
-            return None;
-        }
-
-        let destination = &self.circuits.whole;
-        let in_flight = buffer.in_flight_to(dest);
-        if let Some(slots) = self.slots
-            && has_target
-            && !slots.admits_failing(in_flight, destination.concurrency.limit())
-            && self.keeps_failing(queue_key)
+        if self.is_doubtful(queue_key) {
+            Precedence::Doubtful
+        } else if quota.is_slow()
+            && !self.has_one_endpoint
+            && self.load.target(queue_key.scope).is_some_and(is_flooding)
         {
-            return None;
+            Precedence::Flood
+        } else {
+            Precedence::Usual
         }
-
-        let is_in_flight = |ticket| buffer.is_in_flight(ticket);
-        let whole = destination.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
-        let mut own = Pick::Oldest;
-        if has_target && let Some(target) = self.circuits.get(scope) {
-            own = target.permit(is_repeat, buffer.in_flight_at(dest, scope), is_in_flight, now)?;
-        }
-
-        // A repeat is likely to be slow again, so it gets no slot beyond a limit. During an outage of the destination,
-        // the repeat of a target may still serve as the probe.
-        let may_probe = has_target && destination.breaker.is_some();
-        let is_extra = own == Pick::Newest || (whole == Pick::Newest && !may_probe);
-        if is_repeat && is_extra { None } else { Some(own.max(whole)) }
     }
 
-    /// The record to start instead of `next`. Repeats may hang, so they must not fill all slots or always go first.
-    pub(crate) fn preferred_to_repeat(
-        &self,
-        next: MessageId,
-        buffer: &Buffer,
-        now: Instant,
-    ) -> Option<MessageId> {
-        let queue_key = buffer.waiting(next).filter(|it| it.queue_key.is_repeat && !it.is_suspect)?.queue_key;
-        let compete = |scope| self.circuits.get(scope).is_some_and(|it| it.concurrency.repeats_compete());
-        let must_rotate = compete(queue_key.scope) || compete(Scope::Destination);
-        let are_majority = buffer.repeats_in_flight(self.dest) * 2 > buffer.in_flight_to(self.dest);
-        if !must_rotate && !are_majority {
-            return None;
-        }
-
-        let queues = |is_repeat: bool| {
-            let of_kind = buffer.held(self.dest).filter(move |(other, _)| other.is_repeat == is_repeat);
-            of_kind
-                .filter(|(other, _)| self.yields(*other, buffer) == self.yields(queue_key, buffer))
-                .filter(|(other, _)| self.permit(*other, buffer, now).is_some())
-                .map(|(_, ids)| ids)
+    /// What a queue's target and the breakers allow now.
+    fn permit(
+        self,
+        QueueKey { scope, is_repeat }: QueueKey,
+        Opening { retry_share, is_slow, now, .. }: Opening,
+    ) -> Permit {
+        let of_circuit = |circuit: &Circuit, least: Option<usize>| {
+            let is_used_up = |least| circuit.retries.in_flight >= circuit.retries.share(least);
+            match &circuit.breaker {
+                _ if is_repeat && least.is_some_and(is_used_up) => Permit::Nothing,
+                Some(breaker) => breaker.permit(is_repeat, now),
+                None => Permit::Any,
+            }
         };
 
-        let may_start = |other: QueueKey| !other.is_repeat && self.permit(other, buffer, now).is_some();
-        let ready = buffer.next_ready(self.dest, Pick::Oldest).filter(|(_, other)| may_start(*other));
-        let first_tries = queues(false).filter_map(|ids| ids.front().copied()).chain(ready.map(|(id, _)| id));
-        let first_try = first_tries.reduce(|first, second| buffer.earlier(first, second));
-        if !must_rotate || (are_majority && first_try.is_some()) {
-            return first_try;
+        let of_whole = of_circuit(
+            &self.circuits.whole,
+            (is_slow || !self.circuits.keeps_failing(scope)).then_some(retry_share),
+        );
+        let target = self.circuits.get(scope).filter(|_| scope.is_target());
+        let of_target =
+            target.map_or(Permit::Any, |it| of_circuit(it, self.load.target(scope).map(Limit::retry_share)));
+        of_whole.min(of_target).min(self.load.permit(scope, now))
+    }
+
+    /// The held queues of one precedence that may start a record.
+    fn queues<'b>(
+        self,
+        precedence: Precedence,
+        (order, buffer): (&Order, &'b Buffer),
+        opening: Opening,
+    ) -> impl Iterator<Item = &'b VecDeque<MessageId>> {
+        let may_start = move |queue_key| {
+            self.precedence(queue_key, order, buffer) == precedence
+                && self.permit(queue_key, opening) > Permit::Nothing
+        };
+        buffer.held(self.dest).filter(move |(queue_key, _)| may_start(*queue_key)).map(|(_, ids)| ids)
+    }
+
+    /// The record to start next. Ready records that cannot go first are held.
+    pub(super) fn choose(
+        self,
+        order: &mut Order,
+        buffer: &mut Buffer,
+        failing: &FailingPlace,
+        opening: Opening,
+    ) -> Option<MessageId> {
+        let ready = self.next_ready(order, buffer, opening);
+        if ready.is_some_and(|id| buffer.waiting(id).is_some_and(|it| it.is_suspect)) {
+            return ready;
         }
 
-        // A repeat other than `next` qualifies only if it has waited longer than every record that has not failed.
-        let is_ahead = |id: &MessageId| first_try.is_none_or(|other| buffer.earlier(*id, other) == *id);
-        let repeats = queues(true).flatten().copied().filter(is_ahead);
+        let buffer = &*buffer;
+        let oldest = |precedence, also: Option<MessageId>| {
+            let fronts =
+                self.queues(precedence, (order, buffer), opening).filter_map(|ids| ids.front().copied());
+            fronts.chain(also).reduce(|first, second| buffer.earlier(first, second))
+        };
+        let usual = oldest(Precedence::Usual, ready);
+        let is_turn = order.is_turn();
+        let healthy =
+            if is_turn || usual.is_none() { oldest(Precedence::Flood, None).or(usual) } else { usual };
 
-        let with_history = |id| Some((id, self.judge.history(id)?));
-        self.repeats.choose(repeats.filter_map(with_history).chain([with_history(next)?]))
+        let has_share = self.load.doubtful() < self.circuits.whole.retries.share(opening.retry_share);
+        let is_doubtful_next = healthy.is_none() || (is_turn && has_share);
+        let doubtful = if is_doubtful_next { oldest(Precedence::Doubtful, None) } else { None };
+        order.awaits_failing_slot = doubtful.is_some();
+
+        // Half of the doubtful turns go to the record that is most likely to succeed.
+        let next = match doubtful.filter(|_| failing.is_free(self.load.doubtful())) {
+            Some(_) if order.random.bool() => self.most_promising(order, buffer, opening),
+            other => other.or(healthy),
+        }?;
+
+        let queue_key = buffer.waiting(next)?.queue_key;
+        let is_probe = opening.permit.min(self.permit(queue_key, opening)) == Permit::Probe;
+        if is_probe && !queue_key.is_repeat {
+            self.probe(queue_key, order, buffer, opening)
+        } else {
+            Some(next)
+        }
+    }
+
+    /// The first ready record that may go first. It holds those before it.
+    fn next_ready(self, order: &Order, buffer: &mut Buffer, opening: Opening) -> Option<MessageId> {
+        loop {
+            let (id, queue_key) = buffer.ready(self.dest).next()?;
+            let is_usual = self.precedence(queue_key, order, buffer) == Precedence::Usual
+                && self.load.permit(queue_key.scope, opening.now) == Permit::Any;
+            if (is_usual || buffer.has_suspect(self.dest))
+                && self.permit(queue_key, opening) > Permit::Nothing
+            {
+                return Some(id);
+            }
+            buffer.hold(id);
+        }
+    }
+
+    /// The doubtful record that has failed least often, and among those the newest.
+    fn most_promising(self, order: &Order, buffer: &Buffer, opening: Opening) -> Option<MessageId> {
+        let queues = self.queues(Precedence::Doubtful, (order, buffer), opening);
+        let records = queues.flat_map(|ids| ids.iter().rev().take(SEARCHED_RECORDS));
+        let records = records.filter_map(|id| buffer.waiting(*id));
+        let best = records.min_by_key(|it| (self.judge.failures(it.record), std::cmp::Reverse(it.serial)));
+        best.map(|it| it.record.id)
+    }
+
+    /// An untried record that may start instead of one of the queue `next`. It is of a target with the fewest requests in flight.
+    fn probe(
+        self,
+        next: QueueKey,
+        order: &mut Order,
+        buffer: &Buffer,
+        opening: Opening,
+    ) -> Option<MessageId> {
+        let tests_whole = opening.permit.min(self.permit(QueueKey::default(), opening)) == Permit::Probe;
+        let is_candidate = |queue_key: QueueKey| {
+            queue_key == next
+                || (tests_whole
+                    && !queue_key.is_repeat
+                    && self.is_doubtful(queue_key) == self.is_doubtful(next)
+                    && self.permit(queue_key, opening) > Permit::Nothing)
+        };
+        let burden = |scope| {
+            let has_failed = self.circuits.breaker(scope).is_some();
+            self.load.target(scope).map_or(0, Limit::in_flight) + usize::from(has_failed)
+        };
+
+        let held =
+            buffer.held(self.dest).flat_map(|(queue_key, ids)| ids.iter().map(move |id| (*id, queue_key)));
+        let all = held.chain(buffer.ready(self.dest)).filter(|(_, queue_key)| is_candidate(*queue_key));
+        let all: Vec<_> = all.map(|(id, queue_key)| (burden(queue_key.scope), id)).collect();
+        let (least, _) = *all.iter().min_by_key(|(burden, _)| burden)?;
+
+        let best = all.into_iter().filter(|(burden, _)| *burden == least);
+        let mut best: Vec<_> = best.map(|(_, id)| (buffer.position(id), id)).collect();
+        best.sort_unstable();
+        order.probes.choose(&best)
     }
 }

@@ -1,185 +1,199 @@
-//! Keeps the evidence that tells a bad message from an outage, and judges failures by it.
+//! Remembers the messages that have failed, and compares each failure with what the target does with other messages.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::circuits::Circuits;
-use super::decision::{
-    Charge, Decision, FAILURES_FOR_OUTAGE, Impact, MessageFacts, Policy, TargetFacts, decide,
-};
-use super::failure::FailedRequest;
-use super::history::{Histories, History};
-use super::refusals::{Occurrence, RefusalLog};
+use hashbrown::HashMap;
+
+use super::decision::{Facts, may_count};
 use crate::id::MessageId;
-use crate::publisher::FailureHint;
+use crate::publisher::{FailureCause, FailureScope, PublishError};
 use crate::record::Record;
-use crate::refusals::Refusals;
-use crate::relay::group::{Blame, Evidence, Failure, Ledger};
+use crate::relay::engine::protocol::Attempt;
+use crate::relay::group::{Blame, Evidence, FAILURES_FOR_OUTAGE, Failure, Ledger};
 use crate::relay::scope::Scope;
 
-/// The time within which a relay that cannot deliver leaves its lanes to another.
-const HANDOVER: Duration = Duration::from_secs(10);
+const MAX_MESSAGES: usize = 65_536;
+/// The period for unroutable messages begins again if no message has needed it for this long.
+const UNROUTABLE_MEMORY: Duration = Duration::from_mins(10);
 
-pub(super) struct Judgement {
-    pub(super) decision: Decision,
-    pub(super) message: MessageFacts,
-    /// Whether enough failures have now proved to be the messages' own to rule out overload.
-    pub(super) rules_out_overload: bool,
+/// A request that failed.
+#[derive(Clone, Copy)]
+pub(super) struct FailedRequest<'a> {
+    pub(super) attempt: &'a Attempt,
+    pub(super) scope: Scope,
+    pub(super) error: &'a PublishError,
+    /// The number of this event.
+    pub(super) number: u64,
+    pub(super) now: Instant,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct History {
+    scope: Scope,
+    failures: u32,
+    latest: Failure,
+    /// Whether the latest failure was the first, and has used no attempt.
+    is_unpaid: bool,
+    backoff: Duration,
+    /// When it first failed at this relay, and for how long it had been retried by then.
+    since: Instant,
+    inherited: Duration,
 }
 
 #[derive(Debug)]
 pub(super) struct Judge {
-    messages: Histories,
-    refusals: RefusalLog,
-    /// What all targets together have accepted from this relay.
-    evidence: Evidence,
-    /// What each target has accepted from the whole group.
     ledger: Arc<Ledger>,
-    /// Whether another relay reports that it can deliver.
-    has_able_peer: bool,
+    grace_period: Duration,
+    /// Whether the targets are event types for one receiver, whose successes are evidence about each other.
+    has_one_receiver: bool,
+    messages: HashMap<MessageId, History>,
+    /// Once set, a message without a history may have failed at this relay.
+    has_forgotten: bool,
+    /// The first and the latest time at which each target had an unroutable message.
+    unroutable: HashMap<Scope, (Instant, Instant)>,
 }
 
 impl Judge {
-    pub(super) fn new(ledger: Arc<Ledger>) -> Self {
-        Self {
-            messages: Histories::default(),
-            refusals: RefusalLog::default(),
-            evidence: Evidence::default(),
-            ledger,
-            has_able_peer: false,
+    pub(super) fn new(ledger: Arc<Ledger>, grace_period: Duration, has_one_receiver: bool) -> Self {
+        let (messages, unroutable) = Default::default();
+        Self { ledger, grace_period, has_one_receiver, messages, has_forgotten: false, unroutable }
+    }
+
+    /// How often a record is known to have failed.
+    pub(super) fn failures(&self, record: &Record) -> u32 {
+        let stored = record.retried_for().map_or(0, |_| record.attempts.max(1));
+        self.messages.get(&record.id).map_or(stored, |history| history.failures)
+    }
+
+    pub(super) fn published(&mut self, id: MessageId) {
+        // Only a message that had failed ends the period, because a target may accept some and never others.
+        if let Some(history) = self.forget(id) {
+            self.unroutable.remove(&history.scope);
         }
     }
 
-    pub(super) fn set_able_peer(&mut self, exists: bool) {
-        self.has_able_peer = exists;
+    /// Forgets a message. Its failure no longer suggests an outage.
+    pub(super) fn dead_lettered(&mut self, id: MessageId, now: Instant) {
+        if let Some(history) = self.forget(id) {
+            self.ledger.fail(history.scope, Some(history.latest), Blame::Lasting, now);
+        }
     }
 
-    /// The failures of a message, if it has any.
-    pub(super) fn history(&self, id: MessageId) -> Option<History> {
-        self.messages.get(id)
+    fn forget(&mut self, id: MessageId) -> Option<History> {
+        if self.messages.is_empty() { None } else { self.messages.remove(&id) }
     }
 
-    /// Adds an accepted request to the evidence of these scopes.
-    pub(super) fn accepted(&mut self, scopes: impl Iterator<Item = Scope>, began: u64, now: Instant) {
-        let ended = self.ledger.next_event();
-        scopes.for_each(|scope| self.ledger.add_acceptance(scope, (began, ended), now));
-        self.evidence.accepted(began, ended);
+    /// What the row says about a message that has failed before this relay saw it.
+    fn inherit(&self, FailedRequest { attempt, scope, now, .. }: FailedRequest<'_>) -> History {
+        let record = &attempt.record;
+        History {
+            scope,
+            failures: self.failures(record),
+            // It precedes every event of this process.
+            latest: Failure { began: 1, ended: 1, was_blamed: record.attempts > 0 },
+            is_unpaid: false,
+            backoff: Duration::ZERO,
+            since: now,
+            inherited: record.retried_for().filter(|_| !self.has_forgotten).unwrap_or_default(),
+        }
     }
 
-    pub(super) fn published(&mut self, record: &Record, now: Instant) {
-        self.messages.accepted(record.id, now);
-        self.refusals.accepted(record);
-    }
-
-    /// Forgets a message. Returns whether it had a history.
-    pub(super) fn dead_lettered(&mut self, id: MessageId) -> bool {
-        self.messages.dead_lettered(id)
-    }
-
-    /// Records and judges a failure. `in_batch` is the start of an earlier batch that failed with this record in it.
+    /// Judges and records a failure. Returns the facts, and the attempts that it uses.
+    ///
+    /// `in_batch` is the start of an earlier batch that failed with this record in it. While another relay
+    /// `may_take_over`, the grace period is not over.
     pub(super) fn failed(
         &mut self,
         request: FailedRequest<'_>,
         in_batch: Option<u64>,
-        circuits: &Circuits,
-        policy: Policy<'_>,
-    ) -> Judgement {
-        let FailedRequest { attempt, error, number, now, .. } = request;
-        if !request.needs_evidence() {
-            self.messages.touch(attempt.record.id, number);
-            let message = MessageFacts::default();
-            let decision = decide(error, message, TargetFacts::default(), policy);
-            return Judgement { decision, message, rules_out_overload: false };
-        }
-
-        let (message, latest) = self.add_evidence(request, in_batch);
-        let decision = decide(error, message, self.target_facts(request, circuits), policy);
-
-        let failures = message.failures.saturating_add(1);
-        let charge = if request.is_batch() { Charge::Target } else { decision.charge };
-        let may_be_quota = matches!(error.hint(), Some(FailureHint::Quota(_)));
-        let over_quota_since = may_be_quota.then(|| self.messages.over_quota_since(attempt.record.id, now));
-        let history =
-            History { scope: request.part(), failures, latest, charge, ended: number, over_quota_since };
-        self.messages.insert(attempt.record.id, history);
-        if !request.is_batch() {
-            let accepted = self.evidence.newest_accepted();
-            let occurrence = Occurrence { number, accepted, is_first: failures == 1, at: now };
-            self.refusals.failed(&attempt.record, error, occurrence);
-        }
-
-        let is_first_repeat = failures == 2 || (failures > 2 && message.previous != Charge::Message);
-        let is_new_poison = decision.impact == Impact::Key && is_first_repeat;
-        if is_new_poison {
-            self.messages.add_poison(now);
-        }
-        let rules_out_overload = is_new_poison && self.messages.poison(now) == FAILURES_FOR_OUTAGE;
-        Judgement { decision, message, rules_out_overload }
-    }
-
-    /// Adds a failure to the evidence of the destination and of its scope. Also returns how both have judged it.
-    fn add_evidence(
-        &mut self,
-        request: FailedRequest<'_>,
-        in_batch: Option<u64>,
-    ) -> (MessageFacts, [Failure; 2]) {
+        may_take_over: bool,
+    ) -> (Facts, u32) {
         let FailedRequest { attempt, scope, error, number, now } = request;
-        // For a denial, accepted records of the same request also count as having overtaken it.
-        let began = attempt.start.number - u64::from(error.hint() == Some(FailureHint::Denied));
-        let earlier = self.messages.get(attempt.record.id);
-        let previous = |index: usize| {
-            let own = earlier.map(|history| history.latest[index]);
-            in_batch.map(|began| Failure { began, ..own.unwrap_or_default() }).or(own)
-        };
+        let history = self.messages.get(&attempt.record.id).copied().unwrap_or_else(|| self.inherit(request));
+        let own = (history.failures > 0).then_some(history.latest);
+        let of_batch =
+            |began| Failure { began, ..own.unwrap_or(Failure { began, ended: 0, was_blamed: false }) };
+        let previous = in_batch.map(of_batch).or(own);
 
-        let by_whole = self.evidence.failed(began, previous(0));
-        let (blame, unexplained) = self.ledger.with_evidence(scope, now, |evidence| {
-            (evidence.failed(began, previous(1)), evidence.unexplained())
-        });
+        let evidence = self.ledger.evidence(scope);
+        let blame = self.blame(request, previous, &evidence);
+        self.ledger.fail(scope, previous, blame, now);
 
-        let message = MessageFacts {
+        let [_, target] = evidence;
+        let is_alone =
+            target.others(previous) == 0 && target.ended_after(history.latest.ended) < FAILURES_FOR_OUTAGE;
+        // An outage that has ended during the attempt explains its failure.
+        let outlasted = target.ended_after(attempt.start.number);
+        let is_excused = outlasted >= if history.latest.was_blamed { FAILURES_FOR_OUTAGE } else { 1 };
+        let facts = Facts {
             blame,
-            is_lone: scope.is_target() && by_whole > Blame::None && unexplained == 1,
-            failures: earlier.map_or(0, |history| history.failures),
+            is_own: blame > Blame::None && previous.is_some() && !is_excused,
+            is_passed_over: previous.is_some_and(|last| target.has_overtaken(last.began)),
+            failures: history.failures,
             attempts: attempt.record.attempts,
-            over_quota: now - self.messages.over_quota_since(attempt.record.id, now),
-            previous: earlier.map_or(Charge::Target, |history| history.charge),
+            owes_attempt: history.is_unpaid && is_alone,
+            is_overdue: self.is_overdue(request, &history, &target) && !may_take_over,
+            backoff: history.backoff,
         };
-        let failure = |blame| Failure { began, ended: number, was_blamed: blame > Blame::None };
-        (message, [by_whole, blame].map(failure))
-    }
+        let has_followers = !attempt.followers.is_empty();
+        let cost = if has_followers { 0 } else { facts.cost(error, !self.grace_period.is_zero()) };
 
-    fn target_facts(&mut self, request: FailedRequest<'_>, circuits: &Circuits) -> TargetFacts {
-        let FailedRequest { attempt, scope, error, now, .. } = request;
-        let part = request.part();
-        let (unexplained, since) = self
-            .ledger
-            .with_evidence(scope, now, |evidence| (evidence.unexplained(), evidence.failing_since(now)));
-        let opened = circuits.opened_at(part).unwrap_or(now);
-        let has_grace = matches!(error.hint(), Some(FailureHint::GracePeriod(_)));
-
-        TargetFacts {
-            unexplained: if part == scope { unexplained } else { 1 },
-            poison: self.messages.poison(now),
-            outage: now - since.map_or(opened, |since| since.min(opened)),
-            refused: if has_grace { self.messages.refused(part, now) } else { Duration::ZERO },
-            is_unreachable: circuits.is_unreachable(),
-            is_of_key: part != scope,
-            can_shed: circuits.can_shed(attempt),
-            awaits_peer: self.has_able_peer && now < opened + HANDOVER,
+        if self.messages.len() >= MAX_MESSAGES {
+            self.messages.clear();
+            self.unroutable.clear();
+            self.has_forgotten = true;
         }
+        let history = History {
+            scope,
+            failures: history.failures.saturating_add(1),
+            latest: Failure { began: attempt.start.number, ended: number, was_blamed: blame > Blame::None },
+            is_unpaid: history.failures == 0 && cost == 0 && !has_followers && may_count(error),
+            backoff: facts.next_backoff(error),
+            ..history
+        };
+        self.messages.insert(attempt.record.id, history);
+        (facts, cost)
     }
 
-    /// The failures that other relays compare with their own.
-    pub(super) fn refusals(&self, now: Instant) -> Refusals {
-        self.refusals.report(self.evidence.newest_accepted(), now)
+    fn blame(
+        &self,
+        request: FailedRequest<'_>,
+        previous: Option<Failure>,
+        evidence: &[Evidence; 2],
+    ) -> Blame {
+        let [whole, target] = evidence;
+        let began = request.attempt.start.number;
+        if whole.others(previous) >= FAILURES_FOR_OUTAGE && !target.has_overtaken(began) {
+            return Blame::None;
+        }
+
+        // A rare event type may have no second message to compare with. A refusal or a denial usually concerns the whole type.
+        let is_comparable = !matches!(request.error.cause(), FailureCause::Busy | FailureCause::Denied);
+        let is_lone = self.has_one_receiver && is_comparable && target.others(previous) == 0;
+        let as_lone = if is_lone && previous.is_some() { whole.blame(began, previous) } else { Blame::None };
+        target.blame(began, previous).max(as_lone)
     }
 
-    pub(super) fn forget_refusals(&mut self) {
-        self.refusals = RefusalLog::default();
-    }
+    /// Whether the grace period that applies to a failure is over. A restart does not begin it again.
+    fn is_overdue(&mut self, request: FailedRequest<'_>, history: &History, target: &Evidence) -> bool {
+        let FailedRequest { scope, error, now, .. } = request;
+        let outage = now - target.failing_since(now).unwrap_or(now);
+        let of_message = (now - history.since).saturating_add(history.inherited);
+        let inherited = if history.inherited.is_zero() { Duration::ZERO } else { of_message };
 
-    pub(super) fn take_announcement(&mut self, now: Instant) -> bool {
-        self.refusals.take_announcement(now)
+        match error.cause() {
+            FailureCause::Unroutable(period) if !self.grace_period.is_zero() => {
+                let known =
+                    self.unroutable.get(&scope).filter(|(_, latest)| now < *latest + UNROUTABLE_MEMORY);
+                let since = known.map_or(now, |(first, _)| *first);
+                self.unroutable.insert(scope, (since, now));
+                inherited.max(now - since) >= period
+            }
+            // Other keys may have other addresses, so their successes do not end the period.
+            _ if error.scope() == Some(FailureScope::Target) => outage.max(of_message) >= self.grace_period,
+            _ if target.accepted_at().is_none() => outage.max(inherited) >= self.grace_period,
+            _ => outage >= self.grace_period,
+        }
     }
 }

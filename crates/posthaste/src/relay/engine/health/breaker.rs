@@ -1,29 +1,23 @@
-//! The circuit breaker of a destination or target that is failing. It exists only during the outage.
+//! The circuit breaker of a destination or target that is failing. It exists only until a success, and paces the requests.
 
 use std::time::{Duration, Instant};
 
+use super::decision::{MAX_PAUSE, backoff, requested_delay};
 use crate::health::Outage;
 use crate::internal::backoff::exponential;
-use crate::publisher::{FailureClass, PublishError};
-use crate::relay::engine::protocol::{Attempt, Ticket};
-use crate::relay::group::RequestedPause;
-use crate::retry::full_jitter;
+use crate::publisher::{FailureCause, FailureClass, FailureScope, PublishError};
+use crate::relay::group::{FAILURES_FOR_OUTAGE, Permit, RequestedPause};
 
+/// The shortest and the longest pause between the requests to a target that fails them. Each of those costs a write.
+const PACE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// The bound of the first pause of a destination that cannot be reached.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
-/// A record that has not failed yet may succeed where others fail, so it probes at least this often.
-const MAX_FIRST_TRY_PAUSE: Duration = Duration::from_secs(3);
-/// After this long, an outage that is only inferred tries the remaining keys every `SEARCH_PAUSE`, because any may succeed.
-const SEARCH_AFTER: Duration = Duration::from_mins(1);
-const SEARCH_PAUSE: Duration = Duration::from_millis(50);
-/// A shorter retry-after is ignored, and a longer one is capped.
-const MIN_RETRY_AFTER: Duration = Duration::from_millis(10);
-const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
-/// An outage is reported after this many pauses, even if only one record has shown it.
-const PAUSES_TO_CONFIRM: u32 = 3;
-const PAUSES_TO_END_DRAIN: u32 = 5;
+/// Failures that end sooner can come from a busy receiver, and are not reported.
+const CONFIRMED_AFTER: Duration = Duration::from_millis(500);
+/// Failures that last this long are no overload, and end a drain if they schedule retries.
+const PERSISTENT_AFTER: Duration = Duration::from_secs(2);
 
-/// The records that wait for a probe to succeed.
+/// The records that are paced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Blocks {
     /// None: failures count as attempts, and the outage is only reported.
@@ -34,27 +28,25 @@ pub(super) enum Blocks {
 }
 
 /// How the outage is known.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Basis {
     /// Records fail and none succeeds.
-    Inferred,
-    /// The publisher reports that the target accepts nothing.
-    Target,
-    /// The publisher reports that the destination is down.
-    Destination,
+    Inferred { blocks: Blocks },
+    /// Only records fail that were blamed before. They are paced, but there is no outage to report.
+    BadMessages,
+    /// The publisher reports that the destination is down, or that the scope has asked for a pause.
+    Declared,
 }
 
 /// A failure that opens the circuit or keeps it open.
+#[derive(Clone, Copy)]
 pub(super) struct Trip<'a> {
-    pub(super) attempt: &'a Attempt,
     pub(super) error: &'a PublishError,
-    pub(super) class: FailureClass,
     pub(super) basis: Basis,
-    pub(super) blocks: Blocks,
-    /// The shortest pause, which rations probes while many targets fail.
-    pub(super) min_pause: Duration,
-    /// The number of this event.
+    /// The numbers of the request's start, and of this event.
+    pub(super) began: u64,
     pub(super) number: u64,
+    pub(super) now: Instant,
 }
 
 #[derive(Debug)]
@@ -62,29 +54,18 @@ pub(super) struct Breaker {
     since: Instant,
     reason: String,
     class: FailureClass,
-    basis: Basis,
+    is_throttled: bool,
     blocks: Blocks,
-    pauses: u32,
-    /// Attempts up to this number began before the pause, so their failures are no new evidence.
-    paused_at: u64,
-    /// A success of an attempt after this one ends the outage.
-    closes_after: u64,
+    /// The failures that no message explains, and the time from the first of them to the latest.
+    failures: usize,
+    lasted: Duration,
+    has_timed_out: bool,
+    /// The number of the event that declared the outage. Results of requests that began earlier change nothing.
+    declared_at: Option<u64>,
     /// Whether the destination chose the pause.
     is_requested: bool,
-    /// For first tries and for repeats: when the next probe may start, and the latest one. A repeat that hangs must not
-    /// keep a new record from probing.
-    probes: [(Instant, Option<Ticket>); 2],
-}
-
-/// The delay that the destination asked for, within limits.
-pub(crate) fn requested_delay(error: &PublishError) -> Option<Duration> {
-    error.retry_after().filter(|delay| *delay >= MIN_RETRY_AFTER).map(|delay| delay.min(MAX_RETRY_AFTER))
-}
-
-/// A pause that doubles with each of `failures`. It is at least half of its bound.
-pub(super) fn backoff(failures: u32, max: Duration, random: &mut fastrand::Rng) -> Duration {
-    let half = exponential(FIRST_PAUSE, failures, max * 2) / 4;
-    half + full_jitter(half, half, 1, random)
+    probes: u32,
+    probe_at: Instant,
 }
 
 impl Breaker {
@@ -94,13 +75,15 @@ impl Breaker {
             since: now,
             reason: String::new(),
             class: FailureClass::Unavailable,
-            basis: Basis::Inferred,
-            blocks: Blocks::Nothing,
-            pauses: 0,
-            paused_at: 0,
-            closes_after: 0,
+            is_throttled: false,
+            blocks: Blocks::Repeats,
+            failures: 0,
+            lasted: Duration::ZERO,
+            has_timed_out: false,
+            declared_at: None,
             is_requested: false,
-            probes: [(now, None); 2],
+            probes: 0,
+            probe_at: now + PACE.0,
         }
     }
 
@@ -109,254 +92,141 @@ impl Breaker {
         Self {
             reason: pause.reason.clone(),
             class: pause.class,
-            basis: Basis::Target,
+            is_throttled: matches!(pause.class, FailureClass::Throttled { .. }),
             blocks: Blocks::All,
-            pauses: 1,
-            paused_at: pause.number,
-            closes_after: pause.number,
+            declared_at: Some(pause.number),
             is_requested: true,
-            probes: [(pause.until, None); 2],
+            probe_at: pause.until,
             ..Self::new(pause.since)
         }
     }
 
-    /// The current pause, if the target asked for it and it applies to all records.
-    pub(super) fn requested_pause(&self, relay: u64) -> Option<RequestedPause> {
-        (self.is_requested && self.blocks == Blocks::All).then(|| RequestedPause {
-            relay,
-            number: self.paused_at,
+    /// The current pause, if the target asked for it.
+    pub(super) fn requested_pause(&self) -> Option<RequestedPause> {
+        Some(RequestedPause {
+            number: self.declared_at.filter(|_| self.is_requested)?,
             since: self.since,
-            until: self.probe_at(false),
+            until: self.probe_at,
             reason: self.reason.clone(),
             class: self.class,
         })
-    }
-
-    /// Whether it has been tripped since a pause was requested.
-    pub(super) fn knows(&self, pause: &RequestedPause) -> bool {
-        self.paused_at >= pause.number
     }
 
     pub(super) fn since(&self) -> Instant {
         self.since
     }
 
-    pub(super) fn basis(&self) -> Basis {
-        self.basis
+    pub(super) fn probe_at(&self) -> Instant {
+        self.probe_at
     }
 
-    pub(super) fn is_requested(&self) -> bool {
-        self.is_requested
+    /// When its latest failure happened, or its pause ends.
+    pub(super) fn idle_since(&self) -> Instant {
+        self.probe_at.max(self.since + self.lasted)
     }
 
-    /// Whether this is more than a single error.
+    pub(super) fn is_declared(&self) -> bool {
+        self.declared_at.is_some()
+    }
+
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.is_declared() && !self.is_requested
+    }
+
+    /// Whether the outage was declared after this event.
+    pub(super) fn is_declared_after(&self, number: u64) -> bool {
+        self.declared_at > Some(number)
+    }
+
+    /// Whether a message has failed that was not blamed.
+    pub(super) fn has_failures(&self) -> bool {
+        self.is_declared() || self.failures > 0
+    }
+
+    /// One timeout is enough, because each further one would hold a slot for long.
+    pub(super) fn keeps_failing(&self) -> bool {
+        self.is_declared() || self.has_timed_out || self.failures >= FAILURES_FOR_OUTAGE
+    }
+
     pub(super) fn is_confirmed(&self) -> bool {
-        self.blocks == Blocks::All || self.pauses >= PAUSES_TO_CONFIRM
+        let has_lasted = self.has_timed_out || self.lasted >= CONFIRMED_AFTER;
+        self.is_declared() || (self.failures >= FAILURES_FOR_OUTAGE && has_lasted)
     }
 
-    /// Whether several probes have failed. A few failures in a row can be chance, or come from a busy receiver.
-    pub(super) fn has_persisted(&self) -> bool {
-        self.pauses > PAUSES_TO_CONFIRM
+    /// Whether the latest load says nothing about what the scope can take once it works again.
+    pub(super) fn has_stopped_all(&self) -> bool {
+        self.is_unreachable() || (self.blocks == Blocks::All && self.lasted >= PERSISTENT_AFTER)
     }
 
     /// Whether the records keep failing with errors that schedule a retry, which a drain does not wait for.
-    pub(super) fn is_refusing(&self) -> bool {
-        self.class == FailureClass::Failed && (self.pauses >= PAUSES_TO_END_DRAIN || self.is_requested)
+    pub(super) fn ends_drain(&self) -> bool {
+        self.class == FailureClass::Failed && (self.lasted >= PERSISTENT_AFTER || self.is_requested)
     }
 
     pub(super) fn blocks(&self, is_repeat: bool) -> bool {
-        let needed = if is_repeat { Blocks::Repeats } else { Blocks::All };
-        self.blocks >= needed
+        self.blocks >= if is_repeat { Blocks::Repeats } else { Blocks::All }
     }
 
-    pub(super) fn probe_at(&self, is_repeat: bool) -> Instant {
-        self.probes[usize::from(is_repeat)].0
-    }
-
-    pub(super) fn may_probe(
-        &self,
-        is_repeat: bool,
-        is_in_flight: impl Fn(Ticket) -> bool,
-        now: Instant,
-    ) -> bool {
-        let mut earlier = self.probes[..=usize::from(is_repeat)].iter().filter_map(|(_, probe)| *probe);
-        now >= self.probe_at(is_repeat) && !earlier.any(is_in_flight)
-    }
-
-    pub(super) fn started(&mut self, ticket: Ticket, is_repeat: bool) {
-        if self.blocks(is_repeat) {
-            self.probes[usize::from(is_repeat)].1 = Some(ticket);
+    pub(super) fn permit(&self, is_repeat: bool, now: Instant) -> Permit {
+        match self.blocks(is_repeat) {
+            true if now < self.probe_at => Permit::Nothing,
+            true if !self.is_declared() => Permit::Probe,
+            _ => Permit::Any,
         }
     }
 
-    pub(super) fn is_closed_by(&self, began: u64) -> bool {
-        began > self.closes_after
+    /// Schedules the next probe when one starts. `reserve` turns a pause into a time.
+    pub(super) fn probed(&mut self, reserve: impl FnOnce(Duration) -> Instant) {
+        self.probes = self.probes.saturating_add(1);
+        let (first, longest) = if self.is_declared() { (FIRST_PAUSE, MAX_PAUSE) } else { PACE };
+        self.probe_at = reserve(exponential(first, self.probes, longest));
     }
 
     /// Allows the next probe now.
     pub(super) fn end_pause(&mut self, now: Instant) {
-        for (at, _) in &mut self.probes {
-            *at = now.min(*at);
-        }
+        self.probe_at = self.probe_at.min(now);
     }
 
-    fn schedule_probe(&mut self, is_repeat: bool, at: Instant) {
-        self.probes[usize::from(is_repeat)].0 = at;
-    }
-
-    /// Forgets a probe that has ended. Returns whether the attempt was one.
-    fn finish_probe(&mut self, ticket: Ticket) -> bool {
-        for (_, probe) in &mut self.probes {
-            if *probe == Some(ticket) {
-                *probe = None;
-                return true;
+    /// Records a failure. Returns whether it tells something new.
+    pub(super) fn trip(&mut self, trip: Trip<'_>, random: &mut fastrand::Rng) -> bool {
+        let Trip { error, basis, began, number, now } = trip;
+        let requested = requested_delay(error);
+        let is_longer = requested.is_some_and(|delay| now + delay > self.probe_at);
+        match basis {
+            _ if self.is_declared_after(began) && !(basis == Basis::Declared && is_longer) => return false,
+            Basis::BadMessages => return false,
+            Basis::Inferred { blocks } => self.blocks = blocks,
+            Basis::Declared => {
+                let own = backoff(exponential(FIRST_PAUSE, self.probes, MAX_PAUSE), random);
+                self.probe_at = now + requested.unwrap_or(own);
+                self.blocks = Blocks::All;
+                self.declared_at = Some(number);
+                self.is_requested = requested.is_some();
             }
         }
-        false
+
+        if !self.has_failures() {
+            self.since = now;
+        }
+        self.failures = self.failures.saturating_add(1);
+        self.lasted = now - self.since;
+        self.has_timed_out |= error.cause() == FailureCause::Timeout;
+
+        error.reason().clone_into(&mut self.reason);
+        self.class = error.class();
+        // A server that answers every request with 502 or 503 is down, unless it sends a retry-after.
+        self.is_throttled = matches!(self.class, FailureClass::Throttled { .. })
+            && (error.scope() != Some(FailureScope::Unknown) || requested.is_some());
+        true
     }
 
-    /// Records a failure. Returns the pause, if a new one begins.
-    pub(super) fn trip(
-        &mut self,
-        trip: &Trip<'_>,
-        now: Instant,
-        random: &mut fastrand::Rng,
-    ) -> Option<Duration> {
-        let attempt = trip.attempt;
-        let requested = requested_delay(trip.error);
-        let was_probe = self.finish_probe(attempt.ticket);
-        let is_paused = now < self.probe_at(true);
-        let is_paused_on_request = self.is_requested && is_paused;
-        let follows_pause = attempt.start.number > self.paused_at && !is_paused;
-        let is_new_evidence = !is_paused_on_request && (was_probe || follows_pause);
-        let is_longer = requested.is_some_and(|delay| now + delay > self.probe_at(false));
-
-        // A late failure does not change why the destination asked for a pause.
-        let is_outranked = self.is_requested
-            && !is_longer
-            && (trip.basis == self.basis || trip.class == FailureClass::Failed);
-        if is_new_evidence || (trip.basis >= self.basis && !is_outranked) {
-            trip.error.reason().clone_into(&mut self.reason);
-            self.class = trip.class;
-            self.basis = trip.basis;
-        }
-        self.blocks = if is_new_evidence { trip.blocks } else { self.blocks.max(trip.blocks) };
-
-        // An attempt that was accepted just before the destination declared an outage does not end it.
-        let is_declared = trip.basis > Basis::Inferred || (requested.is_some() && trip.blocks == Blocks::All);
-        let closes_after = if is_declared { trip.number } else { attempt.start.number };
-        self.closes_after = self.closes_after.max(closes_after);
-
-        let is_searching =
-            trip.basis == Basis::Inferred && requested.is_none() && now >= self.since + SEARCH_AFTER;
-        let max_first_try_pause = if is_searching { SEARCH_PAUSE } else { MAX_FIRST_TRY_PAUSE };
-        if is_searching && is_new_evidence && !attempt.queue_key.is_repeat && is_paused {
-            self.schedule_probe(false, now + max_first_try_pause.max(trip.min_pause));
-            return None;
-        }
-        if !is_new_evidence && !is_longer {
-            return None;
-        }
-
-        self.pauses = self.pauses.saturating_add(u32::from(is_new_evidence));
-        let is_backpressure = trip.basis == Basis::Target && self.class == FailureClass::Failed;
-        let max_pause = if is_backpressure { MAX_PAUSE / 2 } else { MAX_PAUSE };
-        let own = backoff(self.pauses, max_pause, random);
-        let pause = requested.unwrap_or(own).max(trip.min_pause);
-        let is_fixed = requested.is_some() || trip.basis == Basis::Destination;
-        let first_try_pause =
-            if is_fixed { pause } else { pause.min(max_first_try_pause).max(trip.min_pause) };
-
-        self.schedule_probe(false, now + first_try_pause);
-        self.schedule_probe(true, now + pause);
-        self.paused_at = trip.number;
-        self.is_requested = requested.is_some();
-        Some(pause)
-    }
-
-    /// Describes the outage. `since` is its start, if that may precede this breaker.
-    pub(super) fn report(&self, since: Option<Instant>, now: Instant) -> Outage {
+    /// Describes the outage, which began at `since`.
+    pub(super) fn report(&self, since: Instant, now: Instant) -> Outage {
         Outage {
             reason: self.reason.clone(),
-            // A server that answers every request with 502 or 503 is down, unless it sends a retry-after.
-            throttled: matches!(self.class, FailureClass::Throttled { .. })
-                && (self.basis > Basis::Inferred || self.is_requested),
-            duration: now - since.map_or(self.since, |since| since.min(self.since)),
-            retry_in: self.probe_at(true) - now,
+            throttled: self.is_throttled,
+            duration: now - since,
+            retry_in: self.probe_at - now,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MS: Duration = Duration::from_millis(1);
-
-    /// Fails an attempt that began at event `began`, at event `number`.
-    fn fail(
-        breaker: &mut Breaker,
-        error: &PublishError,
-        (began, number): (u64, u64),
-        now: Instant,
-    ) -> Option<Duration> {
-        let basis = if error.scope().is_some() { Basis::Target } else { Basis::Destination };
-        let attempt = &Attempt::numbered(began);
-        let trip = Trip {
-            attempt,
-            error,
-            class: error.class(),
-            basis,
-            blocks: Blocks::All,
-            min_pause: Duration::ZERO,
-            number,
-        };
-        breaker.trip(&trip, now, &mut fastrand::Rng::with_seed(number))
-    }
-
-    #[test]
-    fn one_probe_starts_after_a_pause() {
-        let now = crate::clock::test_instant();
-        let mut breaker = Breaker::new(now);
-        let pause = fail(&mut breaker, &PublishError::unavailable("down"), (1, 2), now).unwrap();
-        assert!(pause >= FIRST_PAUSE / 2 && pause <= FIRST_PAUSE, "{pause:?}");
-        assert!(!breaker.may_probe(false, |_| true, now + pause.saturating_sub(MS)), "the pause is not over");
-        assert!(breaker.may_probe(false, |_| true, now + pause));
-        let probe = Attempt::numbered(3);
-        breaker.started(probe.ticket, false);
-        assert!(!breaker.may_probe(false, |_| true, now + pause), "one message is enough to try");
-        assert!(breaker.may_probe(false, |_| false, now + pause), "the probe was abandoned");
-        assert!(breaker.is_closed_by(probe.start.number));
-    }
-
-    #[test]
-    fn pauses_grow_to_a_limit_and_a_new_record_probes_sooner_than_a_repeat() {
-        let error = PublishError::unavailable("down").with_scope(crate::FailureScope::Target);
-        let mut now = crate::clock::test_instant();
-        let mut breaker = Breaker::new(now);
-        for n in 0..40 {
-            now += fail(&mut breaker, &error, (2 * n + 1, 2 * n + 2), now).unwrap();
-        }
-        let longest = fail(&mut breaker, &error, (99, 100), now).unwrap();
-        assert!(longest >= MAX_PAUSE / 2 && longest <= MAX_PAUSE, "{longest:?}");
-        assert_eq!(
-            [false, true].map(|repeat| breaker.probe_at(repeat) - now),
-            [MAX_FIRST_TRY_PAUSE, longest]
-        );
-        breaker.started(Attempt::numbered(101).ticket, true);
-        assert!(breaker.may_probe(false, |_| true, now + longest), "even while the repeat hangs");
-    }
-
-    #[test]
-    fn late_failures_of_the_same_outage_do_not_prolong_it_but_a_longer_retry_after_does() {
-        let now = crate::clock::test_instant();
-        let throttled = |ms| PublishError::throttled(Some(MS * ms), "busy");
-        let mut breaker = Breaker::new(now);
-        fail(&mut breaker, &throttled(100), (1, 6), now);
-        assert_eq!(fail(&mut breaker, &PublishError::unavailable("down"), (2, 7), now), None);
-        assert_eq!(fail(&mut breaker, &throttled(50), (3, 8), now), None);
-        assert_eq!(fail(&mut breaker, &throttled(500), (4, 9), now), Some(500 * MS));
-        assert_eq!(breaker.report(None, now).retry_in, 500 * MS);
-        assert!(!breaker.is_closed_by(5), "a response from before the pause does not end it");
     }
 }

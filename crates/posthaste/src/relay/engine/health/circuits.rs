@@ -1,37 +1,56 @@
-//! The circuits of a destination and its targets: what they block, and how their concurrency follows the load.
-//!
-//! Their breakers open and close only in [`Outages`](super::outages::Outages).
+//! The circuits of a destination and its targets. Every breaker opens and closes here, so each change is reported once.
 
-use std::time::Instant;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use super::breaker::{Basis, Breaker};
+use hashbrown::HashMap;
+
+use super::breaker::{Basis, Blocks, Breaker, Trip};
 use super::circuit::Circuit;
-use super::concurrency::{Bounds, Congestion, Role};
-use super::decision::{Decision, FAILURES_FOR_OUTAGE, congestion_of};
-use super::failure::FailedRequest;
-use super::shedding::{Hint, Shedding};
-use super::targets::Targets;
-use crate::publisher::{FailureClass, FailureScope, PublishError};
-use crate::relay::engine::buffer::Buffer;
+use super::decision::MAX_PAUSE;
+use crate::health::{DestinationReport, Outage, RelayReport, TargetReport};
+use crate::internal::truncate::truncate_chars;
+use crate::publisher::{FailureClass, FailureScope};
 use crate::relay::engine::invariant::ensure;
-use crate::relay::engine::protocol::{Attempt, QueueKey};
-use crate::relay::scope::Scope;
+use crate::relay::engine::protocol::{Notice, QueueKey};
+use crate::relay::group::{FAILURES_FOR_OUTAGE, Ledger};
+use crate::relay::scope::{Scope, TargetId};
+
+/// The most failing targets that are tracked. The failure of a further one counts against the whole destination.
+const MAX_FAILING: usize = 65_536;
+const MAX_NAME_CHARS: usize = 200;
+/// The breaker of an outage that nothing has tested for this long is dropped: its messages are gone.
+const OUTAGE_EXPIRY: Duration = Duration::from_mins(2);
+
+/// The latest results of any scope.
+#[derive(Debug, Default)]
+struct Recent {
+    accepted: Option<(Scope, Instant)>,
+    /// The number of targets that have begun to fail since then.
+    newly_failing: usize,
+    /// The latest outage is the destination's own request to wait, which any other relay would get too.
+    is_asked_to_wait: bool,
+}
 
 #[derive(Debug)]
 pub(crate) struct Circuits {
-    /// The circuit of the destination as a whole.
+    dest: usize,
+    ledger: Arc<Ledger>,
+    /// The ledger's count of lifted pauses, when it was last applied.
+    lifted: u64,
     pub(super) whole: Circuit,
-    pub(super) targets: Targets,
-    pub(super) shedding: Shedding,
+    targets: HashMap<TargetId, Circuit>,
+    /// The names of the targets that have a breaker.
+    failing: BTreeMap<TargetId, String>,
+    recent: Recent,
+    pub(super) notices: Vec<Notice>,
 }
 
 impl Circuits {
-    pub(super) fn new(bounds: Bounds, now: Instant) -> Self {
-        Self {
-            whole: Circuit::new(bounds, now),
-            targets: Targets::new(bounds),
-            shedding: Shedding::default(),
-        }
+    pub(super) fn new(dest: usize, ledger: Arc<Ledger>) -> Self {
+        let (whole, targets, failing, recent, notices) = Default::default();
+        Self { dest, lifted: ledger.lifted(), ledger, whole, targets, failing, recent, notices }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -39,182 +58,267 @@ impl Circuits {
     }
 
     pub(crate) fn check(&self) {
-        ensure(self.whole.parent.is_none(), "the destination is not a part of a target");
-        self.whole.concurrency.check();
-        self.targets.check();
+        let open = self.targets.iter().filter(|(_, circuit)| circuit.breaker.is_some());
+        let is_listed = open.clone().all(|(target, _)| self.failing.contains_key(target));
+        ensure(is_listed && open.count() == self.failing.len(), "exactly the failing targets have a breaker");
+        ensure(self.failing.len() <= MAX_FAILING, "the number of failing targets is limited");
     }
 
     pub(super) fn get(&self, scope: Scope) -> Option<&Circuit> {
-        scope.target().map_or(Some(&self.whole), |target| self.targets.get(target))
+        scope.target().map_or(Some(&self.whole), |target| self.targets.get(&target))
     }
 
-    pub(super) fn entry(&mut self, scope: Scope, now: Instant) -> &mut Circuit {
-        match scope {
-            Scope::Destination => &mut self.whole,
-            Scope::Target(target) => self.targets.entry(target, now),
-        }
+    pub(super) fn entry(&mut self, scope: Scope) -> &mut Circuit {
+        scope.target().map_or(&mut self.whole, |target| self.targets.entry(target).or_default())
     }
 
-    /// The target of a part. Any other scope is its own parent.
-    pub(super) fn parent(&self, scope: Scope) -> Scope {
-        self.get(scope).and_then(|circuit| circuit.parent).unwrap_or(scope)
+    /// Drops the targets that neither fail nor are in use.
+    pub(super) fn prune(&mut self, is_in_use: impl Fn(Scope) -> bool) {
+        self.targets.retain(|target, it| it.breaker.is_some() || is_in_use(Scope::Target(*target)));
     }
 
-    // Outages
-
-    pub(crate) fn failing_targets(&self) -> usize {
-        self.targets.failing()
-    }
-
-    /// Whether the scope is a target with an outage.
-    pub(crate) fn is_failing(&self, scope: Scope) -> bool {
-        scope.target().is_some_and(|target| self.targets.is_failing(target))
-    }
+    // What waits
 
     pub(super) fn breaker(&self, scope: Scope) -> Option<&Breaker> {
         self.get(scope)?.breaker.as_ref()
     }
 
-    fn blocker(&self, queue_key: QueueKey) -> Option<&Breaker> {
-        self.get(queue_key.scope)?.blocker(queue_key.is_repeat)
+    pub(crate) fn failing_targets(&self) -> usize {
+        self.failing.len()
     }
 
-    pub(super) fn opened_at(&self, scope: Scope) -> Option<Instant> {
-        self.breaker(scope).map(Breaker::since)
+    /// Whether the scope is a target that has failed several times since its last success.
+    pub(crate) fn keeps_failing(&self, scope: Scope) -> bool {
+        // If many targets fail, several failures of each would delay the healthy ones for too long.
+        let keeps_failing = if self.failing.len() >= FAILURES_FOR_OUTAGE {
+            Breaker::has_failures
+        } else {
+            Breaker::keeps_failing
+        };
+        scope.is_target() && !self.failing.is_empty() && self.breaker(scope).is_some_and(keeps_failing)
     }
 
-    /// When a queue may probe, if an outage of its own scope makes it wait.
-    pub(crate) fn probe_at(&self, queue_key: QueueKey) -> Option<Instant> {
-        Some(self.blocker(queue_key)?.probe_at(queue_key.is_repeat))
+    /// The breakers that pace a queue.
+    fn blockers(&self, QueueKey { scope, is_repeat }: QueueKey) -> impl Iterator<Item = &Breaker> {
+        scope.and_destination().filter_map(move |scope| self.get(scope)?.blocker(is_repeat))
+    }
+
+    pub(crate) fn is_paced(&self, queue_key: QueueKey) -> bool {
+        self.blockers(queue_key).next().is_some()
     }
 
     /// Whether an outage makes a queue wait.
     pub(crate) fn is_blocked(&self, queue_key: QueueKey) -> bool {
-        self.blocker(queue_key).is_some() || self.is_blocking_all(Scope::Destination)
+        self.blockers(queue_key).any(Breaker::is_confirmed)
     }
 
     /// Whether a queue is blocked by an outage that a drain does not wait for.
     pub(crate) fn is_refused(&self, queue_key: QueueKey) -> bool {
-        [queue_key, QueueKey::default()]
-            .into_iter()
-            .filter_map(|queue_key| self.blocker(queue_key))
-            .any(Breaker::is_refusing)
+        self.blockers(queue_key).any(Breaker::ends_drain)
     }
 
-    pub(super) fn is_blocking_all(&self, scope: Scope) -> bool {
-        self.blocker(QueueKey { scope, is_repeat: false }).is_some()
+    /// When a queue may probe, if an outage of its own scope makes it wait.
+    pub(crate) fn probe_at(&self, QueueKey { scope, is_repeat }: QueueKey) -> Option<Instant> {
+        self.get(scope)?.blocker(is_repeat).filter(|it| it.is_confirmed()).map(Breaker::probe_at)
     }
 
-    pub(super) fn is_unreachable(&self) -> bool {
-        self.breaker(Scope::Destination).is_some_and(|breaker| breaker.basis() == Basis::Destination)
+    /// Whether the destination fails in a way that another relay may not share.
+    pub(super) fn is_down(&self) -> bool {
+        let has_failures = self.whole.breaker.as_ref().is_some_and(Breaker::has_failures);
+        !self.recent.is_asked_to_wait && (has_failures || self.are_targets_down())
     }
 
-    // Requests
-
-    /// `share` is this relay's part of the destination's load.
-    pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer, has_one_endpoint: bool, share: f64) {
-        let QueueKey { scope, is_repeat } = attempt.queue_key;
-        let in_flight = |scope| buffer.in_flight_at(attempt.dest, scope);
-        let (own, total) = (in_flight(scope), in_flight(Scope::Destination));
-
-        let is_separate = scope.is_target() && !has_one_endpoint;
-        if is_separate {
-            self.whole.concurrency.on_separate_endpoint();
-        }
-
-        let [of_whole, of_target] = roles(is_separate.then_some(own), total, share);
-        self.whole.started(attempt, is_repeat && !scope.is_target(), total, of_whole);
-        if scope.is_target() {
-            self.entry(scope, attempt.start.at).started(attempt, is_repeat, own, of_target);
-            self.targets.prune(|target| in_flight(Scope::Target(target)) > 0);
-        }
+    /// Whether the failing targets are assumed to represent all of them.
+    fn are_targets_down(&self) -> bool {
+        let Recent { accepted, newly_failing, .. } = self.recent;
+        let has_failures = |scope| self.breaker(scope).is_some_and(Breaker::has_failures);
+        let was_all = accepted.is_none_or(|(scope, _)| has_failures(scope));
+        !self.failing.is_empty() && newly_failing > 0 && (newly_failing >= FAILURES_FOR_OUTAGE || was_all)
     }
 
-    /// Notes that rows of a scope were left to the next sweep.
-    pub(super) fn swept(&mut self, scope: Scope, now: Instant) {
-        self.entry(scope, now).has_swept_rows = true;
+    pub(super) fn succeeded_at(&self) -> Option<Instant> {
+        self.recent.accepted.map(|(_, at)| at)
     }
 
-    /// Gives the part of a target that one key uses its own circuit.
-    pub(super) fn add_part(&mut self, part: Scope, parent: Scope, now: Instant) {
-        self.entry(part, now).parent = Some(parent);
-    }
+    // Events
 
-    /// Counts a failure of a target that shares its slots.
-    pub(super) fn count_failure(&mut self, scope: Scope, error: &PublishError, now: Instant) {
-        // If many targets fail, or a handler hangs, three failures of each would delay the healthy ones for too long.
-        let is_costly = self.whole.failures >= FAILURES_FOR_OUTAGE || error.is_timeout();
-        let weight = if is_costly && error.class() == FailureClass::Failed { FAILURES_FOR_OUTAGE } else { 1 };
-        self.whole.failures = self.whole.failures.saturating_add(1);
-
-        let circuit = self.entry(scope, now);
-        circuit.failures = circuit.failures.saturating_add(weight);
-    }
-
-    pub(super) fn keeps_failing(&self, scope: Scope) -> bool {
-        self.get(scope).is_some_and(|circuit| circuit.failures >= FAILURES_FOR_OUTAGE)
-    }
-
-    // Load
-
-    /// Whether a scope is responding, and its limit follows from its latency rather than from failures.
-    pub(crate) fn is_paced(&self, scope: Scope, now: Instant) -> bool {
-        self.get(scope).is_some_and(|circuit| circuit.concurrency.is_paced(now))
-    }
-
-    /// Whether the concurrency of an attempt's scope can be lower than when it started.
-    pub(super) fn can_shed(&self, attempt: &Attempt) -> bool {
-        let can_reduce =
-            self.get(attempt.queue_key.scope).is_none_or(|it| it.concurrency.can_reduce(attempt.start));
-        can_reduce && self.blocker(attempt.queue_key).is_none()
-    }
-
-    /// Adapts the destination's concurrency to overload that no single target shows.
-    pub(super) fn shed_load(&mut self, FailedRequest { attempt, error, now, .. }: FailedRequest<'_>) {
-        let concurrency = &mut self.whole.concurrency;
-        match self.shedding.throttled(attempt) {
-            Hint::Busy => concurrency.on_refusal(attempt.start, congestion_of(error), now),
-            Hint::NotBusy if attempt.queue_key.scope.is_target() => concurrency.on_spurious_congestion(),
-            _ => {}
+    /// Schedules the next probe of each breaker that paces a request. The relays of a group take turns.
+    pub(super) fn started(&mut self, QueueKey { scope, is_repeat }: QueueKey, now: Instant) {
+        for scope in scope.and_destination() {
+            let circuit =
+                scope.target().map_or(Some(&mut self.whole), |target| self.targets.get_mut(&target));
+            if let Some(breaker) =
+                circuit.and_then(|it| it.breaker.as_mut()).filter(|it| it.blocks(is_repeat))
+            {
+                breaker.probed(|pause| self.ledger.reserve(scope, pause, now + MAX_PAUSE, now));
+            }
         }
     }
 
-    /// Notes that the recent failures were those of single messages.
-    pub(super) fn rule_out_overload(&mut self, scope: Scope, now: Instant) {
-        for scope in [Scope::Destination, scope] {
-            self.entry(scope, now).concurrency.on_spurious_congestion();
+    pub(super) fn accepted(&mut self, scope: Scope, now: Instant) {
+        self.recent.accepted = Some((scope, now));
+        self.recent.newly_failing = 0;
+    }
+
+    /// Opens a scope's circuit, or keeps it open. `name` names a target.
+    pub(super) fn trip(&mut self, scope: Scope, trip: Trip<'_>, name: &str, random: &mut fastrand::Rng) {
+        let Trip { error, now, .. } = trip;
+        let had_failures = self.breaker(scope).is_some_and(Breaker::has_failures);
+        if !self.register(scope, || name.to_owned()) {
+            let basis = Basis::Inferred { blocks: Blocks::All };
+            return self.trip(Scope::Destination, Trip { basis, ..trip }, name, random);
+        }
+
+        let breaker = self.entry(scope).breaker.get_or_insert_with(|| Breaker::new(now));
+        if !breaker.trip(trip, random) {
+            return;
+        }
+        let requested = breaker.requested_pause();
+        if breaker.is_confirmed() {
+            let pause = breaker.probe_at() - now;
+            self.report_opened(scope, pause, error.reason().to_owned());
+        }
+        if let Some(pause) = requested {
+            self.ledger.add_pause(scope, pause);
+        }
+
+        let is_refusal =
+            error.scope() == Some(FailureScope::Target) && error.class() != FailureClass::Unavailable;
+        self.recent.is_asked_to_wait = error.retry_after().is_some() || is_refusal;
+        self.recent.newly_failing += usize::from(scope.is_target() && !had_failures);
+    }
+
+    /// Lists a scope as failing. Returns `false` if it is a target, and there are too many.
+    fn register(&mut self, scope: Scope, name: impl FnOnce() -> String) -> bool {
+        let Some(target) = scope.target() else { return true };
+        let fits = self.failing.len() < MAX_FAILING || self.failing.contains_key(&target);
+        if fits {
+            self.failing.entry(target).or_insert_with(|| truncate_chars(&name(), MAX_NAME_CHARS).to_owned());
+        }
+        fits
+    }
+
+    /// Takes on a pause that the scope or the whole destination has asked another relay for. Returns whether there was a
+    /// new one. `name` names the target.
+    pub(super) fn adopt_pause(&mut self, scope: Scope, name: impl FnOnce() -> String, now: Instant) -> bool {
+        let is_known = |scope, number| self.breaker(scope).is_some_and(|it| it.is_declared_after(number - 1));
+        let Some((scope, pause)) =
+            self.ledger.pauses(scope, now).find(|(scope, it)| !is_known(*scope, it.number))
+        else {
+            return false;
+        };
+        if !self.register(scope, name) {
+            return false;
+        }
+
+        self.recent.is_asked_to_wait = true;
+        self.entry(scope).breaker = Some(Breaker::adopt(&pause));
+        self.report_opened(scope, pause.until - now, pause.reason);
+        true
+    }
+
+    /// Closes a scope's circuit if its breaker matches, and returns the breaker.
+    pub(super) fn close_if(
+        &mut self,
+        scope: Scope,
+        matches: impl FnOnce(&Breaker) -> bool,
+    ) -> Option<Breaker> {
+        self.breaker(scope)?;
+        let breaker = self.entry(scope).breaker.take_if(|breaker| matches(breaker))?;
+        let dest = self.dest;
+        let notice = match scope.target().and_then(|target| self.failing.remove(&target)) {
+            Some(target) => Notice::TargetRecovered { dest, target, failing: self.failing.len() },
+            None => Notice::CircuitClosed(dest),
+        };
+        if breaker.is_confirmed() {
+            self.notices.push(notice);
+        }
+        Some(breaker)
+    }
+
+    /// Drops the breakers that match. Nothing has shown that their targets have recovered.
+    pub(super) fn forget(&mut self, matches: impl Fn(&Breaker) -> bool) {
+        self.close_if(Scope::Destination, &matches);
+        self.failing.retain(|target, _| {
+            self.targets.get_mut(target).and_then(|it| it.breaker.take_if(|it| matches(it))).is_none()
+        });
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.forget(|breaker| !breaker.is_unreachable() && now >= breaker.idle_since() + OUTAGE_EXPIRY);
+    }
+
+    /// Allows the matching breakers to probe now.
+    pub(super) fn end_pauses_if(&mut self, has_ended: impl Fn(Scope, &Breaker) -> bool, now: Instant) {
+        let targets = self.targets.iter_mut().map(|(target, circuit)| (Scope::Target(*target), circuit));
+        for (scope, circuit) in targets.chain([(Scope::Destination, &mut self.whole)]) {
+            circuit.breaker.iter_mut().filter(|it| has_ended(scope, it)).for_each(|it| it.end_pause(now));
         }
     }
 
-    pub(super) fn reduce_load(&mut self, request: FailedRequest<'_>, decision: Decision) {
-        let FailedRequest { attempt, error, now, .. } = request;
-        let part = request.part();
-        let is_timeout =
-            decision.class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown);
-
-        // Throttling does not reduce the concurrency during an outage, because the breaker handles it.
-        let is_blocked = self.blocker(attempt.queue_key).is_some();
-        let congestion = decision.congestion.filter(|it| !is_blocked || *it != Congestion::Throttling);
-        self.entry(part, now).concurrency.on_failure(attempt, is_timeout, congestion, now);
-
-        if let Some(parent) = self.entry(part, now).parent {
-            self.entry(parent, now).concurrency.forget(attempt.start);
-        }
-
-        // Targets usually share a server, whose queue delays them all.
-        if part.is_target() {
-            self.whole.concurrency.on_failure(attempt, is_timeout, congestion.filter(|_| is_timeout), now);
+    /// Ends the requested pauses that another relay has found to be over.
+    pub(super) fn end_lifted_pauses(&mut self, now: Instant) {
+        let lifted = self.ledger.lifted();
+        if std::mem::replace(&mut self.lifted, lifted) != lifted {
+            let ledger = self.ledger.clone();
+            let is_lifted = |scope| ledger.pauses(scope, now).all(|(paused, _)| paused != scope);
+            self.end_pauses_if(|scope, breaker| breaker.requested_pause().is_some() && is_lifted(scope), now);
         }
     }
-}
 
-/// The roles of the destination's and the target's controller. `own` counts the requests of a target with its own endpoint.
-#[expect(clippy::cast_precision_loss, reason = "the counts are small")]
-fn roles(own: Option<usize>, total: usize, share: f64) -> [Role; 2] {
-    let Some(own) = own else { return [Role::Searches { share }, Role::Follows] };
+    // Reports
 
-    // A queue that one endpoint has filled must not lower the limit for the others.
-    let is_dominant = own > 1 && own * 4 > total * 3;
-    let of_whole = if is_dominant { Role::Delegates { slots: own * 2 } } else { Role::Searches { share } };
-    [of_whole, Role::Searches { share: share * own as f64 / total as f64 }]
+    fn report_opened(&mut self, scope: Scope, pause: Duration, reason: String) {
+        let dest = self.dest;
+        self.notices.push(match scope.target().and_then(|target| self.failing.get(&target)) {
+            Some(name) => {
+                Notice::TargetFailing { dest, target: name.clone(), failing: self.failing.len(), reason }
+            }
+            None => Notice::CircuitOpened { dest, pause, reason },
+        });
+    }
+
+    /// Describes the outage of `subject` by the breaker of a scope. It begins after the subject's latest success.
+    fn outage(&self, subject: Scope, scope: Scope, breaker: &Breaker, now: Instant) -> Outage {
+        // A trial drops the breakers, but only an acceptance ends an outage.
+        let [whole, own] = self.ledger.evidence(scope);
+        let since = own.failing_since(now).map_or(breaker.since(), |since| since.min(breaker.since()));
+        let subject = if subject.is_target() { own } else { whole };
+        let since = match subject.accepted_at().filter(|at| *at > since) {
+            Some(at) => subject.failing_since(now).unwrap_or(at),
+            None => since,
+        };
+        breaker.report(since, now)
+    }
+
+    pub(super) fn report(&self, now: Instant) -> DestinationReport {
+        let with_breaker = |(target, name): (&TargetId, _)| {
+            let scope = Scope::Target(*target);
+            Some((self.breaker(scope).filter(|it| it.has_failures())?, name, scope))
+        };
+        let mut targets: Vec<(_, &String, _)> = self.failing.iter().filter_map(with_breaker).collect();
+        targets.sort_by_key(|(breaker, name, _)| (breaker.since(), *name));
+
+        let of_targets = || {
+            let (breaker, _, scope) = *targets.first()?;
+            let is_down = (targets.len() > 1 && self.are_targets_down())
+                || (targets.iter().any(|(it, ..)| it.is_confirmed())
+                    && self.ledger.are_targets_down(breaker.since(), now));
+            is_down.then_some((scope, breaker))
+        };
+        let whole =
+            self.whole.breaker.as_ref().filter(|it| it.is_confirmed()).map(|it| (Scope::Destination, it));
+        let listed = targets.iter().take(RelayReport::MAX_LISTED).map(|&(breaker, name, scope)| {
+            TargetReport { name: name.clone(), outage: self.outage(scope, scope, breaker, now) }
+        });
+
+        DestinationReport {
+            outage: whole
+                .or_else(of_targets)
+                .map(|(scope, it)| self.outage(Scope::Destination, scope, it, now)),
+            failing_targets: targets.len(),
+            targets: listed.collect(),
+            ..DestinationReport::default()
+        }
+    }
 }

@@ -1,316 +1,164 @@
-//! What a failure means: who waits, what it costs, and for how long. `docs/retries.md` has the table.
+//! What a failure means for its message: whether it uses an attempt, and how long it waits. `docs/retries.md` has the table.
 
 use std::time::Duration;
 
-use super::breaker::{Basis, Blocks};
-use super::concurrency::Congestion;
-use crate::internal::backoff::exponential;
-use crate::publisher::{FailureClass, FailureHint, FailureScope, PublishError};
+use crate::publisher::{FailureCause, FailureClass, FailureScope, PublishError};
 use crate::relay::group::Blame;
 use crate::retry::RetryPolicy;
 
-/// When this many messages, or targets, fail and none succeeds, all of them are assumed to fail.
-pub(super) const FAILURES_FOR_OUTAGE: usize = 3;
-/// The same for errors that often concern one kind of message: those of the class `Failed`, and those of a selective
-/// target. Trying each key once lets the other kinds through.
-const ERRORS_FOR_OUTAGE: usize = 16_384;
-/// A drain waits for a message that timed out or was throttled until it has failed this often.
+/// The longest backoff while a target accepts nothing. Delivery resumes within it.
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The first and the longest backoff of a message whose failures use no attempts.
+const FIRST_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_mins(1);
+/// A request that times out may occupy a worker for long, so its backoff begins this many doublings later.
+const TIMEOUT_DOUBLINGS: u32 = 3;
+/// A drain waits for a message that the target refuses alone until it has failed this often.
 const AWAITED_FAILURES: u32 = 6;
-/// The shortest and longest delay within a publisher's own grace period.
-const GRACE_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
+/// A shorter retry-after is ignored, and a longer one is capped.
+const MIN_RETRY_AFTER: Duration = Duration::from_millis(10);
+const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
 
-/// The settings that apply to a record.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Policy<'a> {
-    pub(super) retry: &'a RetryPolicy,
-    pub(super) grace_period: Duration,
-    /// Whether the concurrency follows the load.
-    pub(super) is_adaptive: bool,
-}
-
-impl Policy<'_> {
-    /// Whether grace periods apply, including those of the publisher.
-    fn has_grace(self) -> bool {
-        !self.grace_period.is_zero()
-    }
+/// What to do with a record whose publish failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// It waits in memory for the destination to be reachable, or for a smaller batch.
+    Requeue,
+    /// Its row gets the error, and `cost` more attempts. It waits there for a retry, unless it has none left.
+    Store { cost: u32, after: Duration, is_awaited: bool },
 }
 
 /// What is known about a message that has failed.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct MessageFacts {
-    /// What its own target has accepted.
-    pub(super) blame: Blame,
-    /// Other targets accept records, and it is the only one of its target that fails.
-    pub(super) is_lone: bool,
-    /// The number of its earlier failures.
-    pub(super) failures: u32,
-    /// The number of its counted attempts.
-    pub(super) attempts: u32,
-    /// How long its failures may have meant an exceeded quota, while no retry has succeeded.
-    pub(super) over_quota: Duration,
-    pub(super) previous: Charge,
-}
-
-/// How a message's failure was charged.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Charge {
-    #[default]
-    Target,
-    /// The failure is not counted yet. It counts later if the next failure is the message's own.
-    Deferred,
-    Message,
-}
-
-/// What is known about the target of a message that has failed.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
-pub(super) struct TargetFacts {
-    /// The messages that have failed since it accepted one, other than those that were blamed.
-    pub(super) unexplained: usize,
-    /// How many recent failures have turned out to be the messages' own.
-    pub(super) poison: usize,
-    /// How long it has accepted nothing.
-    pub(super) outage: Duration,
-    /// How long it has failed with errors for which the publisher sets a grace period.
-    pub(super) refused: Duration,
-    /// A connection to the destination has failed, and it has not answered since.
-    pub(super) is_unreachable: bool,
-    /// Only the message's key uses it.
-    pub(super) is_of_key: bool,
-    /// Its concurrency limit can be lower than it was when this request started.
-    pub(super) can_shed: bool,
-    /// Another relay may succeed, and is about to get the lanes.
-    pub(super) awaits_peer: bool,
+pub(super) struct Facts {
+    pub(super) blame: Blame,
+    /// It is blamed, and has failed before. A first failure may be the start of an outage.
+    pub(super) is_own: bool,
+    /// The target has accepted another message since its previous attempt.
+    pub(super) is_passed_over: bool,
+    /// The number of its earlier failures, and of its attempts.
+    pub(super) failures: u32,
+    pub(super) attempts: u32,
+    /// Its first failure has turned out to be its own.
+    pub(super) owes_attempt: bool,
+    /// Whether the grace period that applies to the failure is over.
+    pub(super) is_overdue: bool,
+    /// The bound of its previous backoff.
+    pub(super) backoff: Duration,
 }
 
-/// What must wait after a failure.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Impact {
-    Key,
-    Target(Basis, Blocks),
-    Destination,
+/// The delay that the destination asked for, within limits.
+pub(super) fn requested_delay(error: &PublishError) -> Option<Duration> {
+    error.retry_after().filter(|delay| *delay >= MIN_RETRY_AFTER).map(|delay| delay.min(MAX_RETRY_AFTER))
 }
 
-/// When the message is tried again. A longer delay that the destination asked for always applies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RetryDelay {
-    /// It waits in memory, for a probe to succeed.
-    Outage,
-    /// The delay of the retry policy. With this and the following delays, the message waits in the table.
-    Policy,
-    Fixed(Duration),
-    /// A fixed delay that a drain waits for.
-    Awaited(Duration),
-    /// A delay that grows with its failures.
-    Backoff {
-        is_awaited: bool,
-    },
+/// A random time between half of a bound and the bound.
+pub(super) fn backoff(bound: Duration, random: &mut fastrand::Rng) -> Duration {
+    bound.mul_f64(0.5 + random.f64() / 2.0)
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Decision {
-    pub(super) impact: Impact,
-    /// The attempts to count.
-    pub(super) cost: u32,
-    pub(super) delay: RetryDelay,
-    pub(super) charge: Charge,
-    /// The class that the error is treated as.
-    pub(super) class: FailureClass,
-    pub(super) congestion: Option<Congestion>,
+/// Whether the whole destination takes nothing, so that the failure says nothing about the message.
+pub(super) fn is_unreachable(error: &PublishError) -> bool {
+    error.scope().is_none() && !matches!(error.class(), FailureClass::Failed | FailureClass::Rejected)
 }
 
-/// Whether an error may only mean that there are too many requests at once.
-pub(super) fn may_be_busy(error: &PublishError, policy: Policy<'_>) -> bool {
+/// Whether a failure is judged by what its target does with other messages, and not by its class alone.
+pub(super) fn needs_evidence(error: &PublishError) -> bool {
+    error.scope().is_some() && error.class() != FailureClass::Rejected
+}
+
+/// Whether a run of such failures means that the target wants fewer requests. Other errors often concern one kind of message.
+pub(super) fn is_refusal(error: &PublishError) -> bool {
+    let is_plain_error = error.class() == FailureClass::Failed
+        && error.cause() != FailureCause::Busy
+        && error.scope() == Some(FailureScope::Unknown)
+        && requested_delay(error).is_none();
+    !is_plain_error && error.cause() != FailureCause::Timeout
+}
+
+/// Whether a failure can use an attempt.
+pub(super) fn may_count(error: &PublishError) -> bool {
     let is_throttled = matches!(error.class(), FailureClass::Throttled { .. });
-    policy.is_adaptive && is_throttled && error.scope().is_some() && error.retry_after().is_none()
+    !is_throttled && error.cause() != FailureCause::Busy && error.backpressure_delay().is_none()
 }
 
-/// What an error says about the load. Unless it names the target or a delay, it can come from a faulty gateway.
-pub(super) fn congestion_of(error: &PublishError) -> Congestion {
-    let is_vague = error.scope() == Some(FailureScope::Unknown) && error.retry_after().is_none();
-    if is_vague { Congestion::Failure } else { Congestion::Throttling }
-}
+impl Facts {
+    /// The facts and the cost of a failure that is judged by its class alone.
+    pub(super) fn by_class(attempts: u32, error: &PublishError) -> (Self, u32) {
+        let facts = Self {
+            blame: Blame::None,
+            is_own: false,
+            is_passed_over: false,
+            failures: 0,
+            attempts,
+            owes_attempt: false,
+            is_overdue: false,
+            backoff: Duration::ZERO,
+        };
+        (facts, (error.backpressure_delay().is_none() && !is_unreachable(error)).into())
+    }
 
-/// An error, with its hint applied.
-struct Symptom {
-    class: FailureClass,
-    scope: Option<FailureScope>,
-    is_denied: bool,
-    /// The delay of an error that never counts.
-    exempt: Option<RetryDelay>,
-}
-
-impl Symptom {
-    fn of(error: &PublishError, message: MessageFacts, target: TargetFacts, policy: Policy<'_>) -> Self {
-        let class = error.class();
-        let scope = error.scope().filter(|_| class != FailureClass::Rejected);
-        let exempt = error.uncounted_retry(policy.grace_period).map(RetryDelay::Fixed);
-        let plain = Self { class, scope, is_denied: false, exempt };
-
-        let is_blamed_again = message.blame > Blame::None && message.previous == Charge::Message;
-        let is_guilty = message.blame == Blame::Proven || is_blamed_again;
-        match error.hint().filter(|_| scope.is_some()) {
-            Some(FailureHint::Denied) => Self { is_denied: true, ..plain },
-            Some(FailureHint::Rotating(period)) if is_guilty || target.outage >= period => Self {
-                class: FailureClass::Failed,
-                scope: Some(FailureScope::Unknown),
-                is_denied: true,
-                ..plain
-            },
-            Some(FailureHint::GracePeriod(period)) if policy.has_grace() => {
-                let applies = plain.exempt.is_some() || target.refused < period;
-                let delay = (target.refused / 4).clamp(GRACE_DELAYS.0, GRACE_DELAYS.1);
-                let exempt = applies.then_some(RetryDelay::Fixed(delay));
-                Self { scope: scope.filter(|_| applies), exempt, ..plain }
+    /// The attempts that a failure uses.
+    pub(super) fn cost(&self, error: &PublishError, has_grace: bool) -> u32 {
+        match error.cause() {
+            _ if !may_count(error) => 0,
+            FailureCause::Unroutable(_) if has_grace => self.is_overdue.into(),
+            _ if self.is_own && error.scope() == Some(FailureScope::Unknown) => {
+                1 + u32::from(self.owes_attempt)
             }
-            Some(FailureHint::Quota(period)) if policy.has_grace() && message.over_quota < period => {
-                let delay = exponential(GRACE_DELAYS.0, message.failures, GRACE_DELAYS.1);
-                Self { exempt: Some(RetryDelay::Awaited(delay)), ..plain }
+            _ => (error.class() == FailureClass::Failed && self.is_overdue).into(),
+        }
+    }
+
+    /// The bound of the backoff after a failure that uses no attempt. It grows further only while other messages succeed.
+    pub(super) fn next_backoff(&self, error: &PublishError) -> Duration {
+        let longest = match error.cause() {
+            // The request has taken long already, or the cause is expected to pass.
+            FailureCause::Timeout | FailureCause::Unroutable(_) => MAX_PAUSE / 2,
+            _ if error.backpressure_delay().is_some() => MAX_PAUSE / 2,
+            _ if self.blame == Blame::Fresh => MAX_BACKOFF,
+            _ => MAX_PAUSE,
+        };
+        (self.backoff * 2).clamp(FIRST_BACKOFF, longest)
+    }
+
+    /// The verdict for a single record whose failure uses `cost` attempts.
+    pub(super) fn verdict(
+        &self,
+        error: &PublishError,
+        cost: u32,
+        retry: &RetryPolicy,
+        random: &mut fastrand::Rng,
+    ) -> Verdict {
+        let next = self.attempts.saturating_add(1);
+        let cost = if retry.is_exhausted(next) { cost.min(1) } else { cost };
+        let attempts = self.attempts.saturating_add(cost);
+        let is_error = error.class() == FailureClass::Failed;
+
+        let own = backoff(self.next_backoff(error), random);
+        let after = match error.backpressure_delay() {
+            Some(delay) if needs_evidence(error) => delay.max(own),
+            Some(delay) => delay,
+            None if cost == 0 && is_error => own.max(retry.delay(next, random)).min(MAX_PAUSE),
+            None if cost == 0 => own,
+            None if error.cause() == FailureCause::Timeout => {
+                retry.delay(attempts.saturating_add(TIMEOUT_DOUBLINGS), random)
             }
-            _ => plain,
-        }
-    }
+            None => retry.delay(attempts, random),
+        };
 
-    /// The class for the breaker. Under a quota, a drain waits for the breaker as it does during throttling.
-    fn treated_as(&self) -> FailureClass {
-        match self.exempt {
-            Some(RetryDelay::Awaited(_)) => FailureClass::Throttled { retry_after: None },
-            _ => self.class,
-        }
-    }
-
-    fn is_outage(&self) -> bool {
-        matches!(self.class, FailureClass::Unavailable | FailureClass::Throttled { .. })
-    }
-
-    /// Whether too many simultaneous requests may have caused it.
-    fn may_be_load(&self, policy: Policy<'_>) -> bool {
-        policy.is_adaptive && self.is_outage() && !self.is_denied
-    }
-
-    fn counts_if_blamed(&self, policy: Policy<'_>) -> bool {
-        match self.class {
-            FailureClass::Failed | FailureClass::Rejected => self.exempt.is_none(),
-            FailureClass::Unavailable => self.is_denied || !policy.has_grace(),
-            FailureClass::Throttled { .. } => false,
-        }
-    }
-
-    fn is_blamed(&self, message: MessageFacts, target: TargetFacts) -> bool {
-        let is_throttled = matches!(self.class, FailureClass::Throttled { .. });
-        match self.scope {
-            None => !self.is_outage(),
-            // Probes resume such a key sooner than a backoff would.
-            _ if is_throttled && target.is_of_key => false,
-            // A receiver can also rate-limit a single message, again and again.
-            Some(FailureScope::Target) => {
-                is_throttled && message.failures > 0 && message.blame >= Blame::Overtaken
-            }
-            Some(FailureScope::Unknown) => {
-                let fails_alone = message.is_lone && !is_throttled && !self.is_denied;
-                message.blame > Blame::None || fails_alone
-            }
-        }
+        let may_pass = self.blame == Blame::None || self.failures + 1 < AWAITED_FAILURES;
+        let after = after.max(requested_delay(error).unwrap_or_default());
+        Verdict::Store { cost, after, is_awaited: !is_error && cost == 0 && may_pass }
     }
 }
 
-/// Charges a failure to the smallest scope that explains it.
-pub(super) fn decide(
-    error: &PublishError,
-    message: MessageFacts,
-    target: TargetFacts,
-    policy: Policy<'_>,
-) -> Decision {
-    let symptom = Symptom::of(error, message, target, policy);
-    let may_be_load = symptom.may_be_load(policy);
-    let congestion =
-        (may_be_load && congestion_of(error) == Congestion::Failure).then_some(Congestion::BlamedFailure);
-    let free = Decision {
-        impact: Impact::Key,
-        cost: 0,
-        delay: symptom.exempt.unwrap_or(RetryDelay::Policy),
-        charge: Charge::Message,
-        class: symptom.treated_as(),
-        congestion,
-    };
-
-    if symptom.is_blamed(message, target) {
-        return charge_message(&symptom, message, target, policy, free);
-    }
-    if symptom.scope.is_some() {
-        return charge_target(error, &symptom, message, target, policy, free);
-    }
-    Decision { impact: Impact::Destination, delay: RetryDelay::Outage, charge: Charge::Target, ..free }
-}
-
-/// Decides about a failure that the message has caused. `free` is the decision that counts no attempt.
-fn charge_message(
-    symptom: &Symptom,
-    message: MessageFacts,
-    target: TargetFacts,
-    policy: Policy<'_>,
-    free: Decision,
-) -> Decision {
-    let backoff = RetryDelay::Backoff { is_awaited: message.failures + 1 < AWAITED_FAILURES };
-    let is_owed = message.previous == Charge::Deferred
-        && symptom.scope.is_some()
-        && !policy.retry.is_exhausted(message.attempts.saturating_add(1));
-
-    // A restart of the server also loses requests that later ones overtake, so one such failure is not enough. Behind a
-    // proxy, the retry fails in the same way during the restart, but other messages then fail too.
-    let others_fail = target.is_unreachable || (message.blame == Blame::Overtaken && target.unexplained > 0);
-    let is_shared = others_fail && message.blame < Blame::Proven && !symptom.is_denied;
-
-    // The last answers of a server that has stopped can also arrive after its first failure.
-    let may_be_shutdown = message.blame == Blame::Sole && message.failures == 1 && !symptom.is_denied;
-    let is_new = message.failures == 0 || may_be_shutdown;
-
-    match (symptom.counts_if_blamed(policy), symptom.is_outage()) {
-        (true, true) if is_new || is_shared => Decision { delay: backoff, charge: Charge::Deferred, ..free },
-        (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },
-        (false, true) => Decision { delay: backoff, ..free },
-        (false, false) => free,
-    }
-}
-
-/// Decides about a failure that the target may have caused. `free` is the decision that counts no attempt.
-fn charge_target(
-    error: &PublishError,
-    symptom: &Symptom,
-    message: MessageFacts,
-    target: TargetFacts,
-    policy: Policy<'_>,
-    free: Decision,
-) -> Decision {
-    let is_outage = symptom.is_outage();
-    let is_scope_unknown = symptom.scope == Some(FailureScope::Unknown);
-    let could_count = symptom.counts_if_blamed(policy);
-    let is_overdue = target.outage >= policy.grace_period;
-    let counts = could_count && !is_outage && is_overdue && !target.awaits_peer;
-    let is_deferred = message.failures == 0 && is_scope_unknown && could_count && !counts;
-
-    let is_cheap = symptom.class == FailureClass::Failed && error.retry_after().is_none();
-    // Several failures were the messages' own, so further ones suggest neither an outage nor overload.
-    let is_selective = target.poison >= FAILURES_FOR_OUTAGE;
-    let needed = if is_cheap || is_selective { ERRORS_FOR_OUTAGE } else { FAILURES_FOR_OUTAGE };
-    let (basis, blocks) = match symptom.scope {
-        _ if counts => (Basis::Inferred, Blocks::Nothing),
-        // Fewer simultaneous requests may be all that the target asks for.
-        Some(FailureScope::Target) if !(target.can_shed && may_be_busy(error, policy)) => {
-            (Basis::Target, Blocks::All)
-        }
-        _ if target.unexplained >= needed => (Basis::Inferred, Blocks::All),
-        _ => (Basis::Inferred, Blocks::Repeats),
-    };
-
-    let doubts_overload = is_scope_unknown && (!symptom.may_be_load(policy) || is_selective);
-    Decision {
-        impact: Impact::Target(basis, blocks),
-        cost: counts.into(),
-        delay: if is_outage { RetryDelay::Outage } else { free.delay },
-        charge: if is_deferred { Charge::Deferred } else { Charge::Target },
-        class: free.class,
-        congestion: if doubts_overload { free.congestion } else { Some(congestion_of(error)) },
+/// The verdict for the first record of each key of a batch. Only a delay that the destination asked for is worth those writes.
+pub(super) fn batch_verdict(error: &PublishError) -> Verdict {
+    match requested_delay(error).max(error.backpressure_delay()).filter(|_| !is_unreachable(error)) {
+        Some(after) => Verdict::Store { cost: 0, after, is_awaited: error.class() != FailureClass::Failed },
+        None => Verdict::Requeue,
     }
 }
 

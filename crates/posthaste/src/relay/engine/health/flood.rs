@@ -13,11 +13,14 @@ const MAX_POINTS: u32 = 64;
 pub(super) struct Flood {
     leader: Option<Scope>,
     points: u32,
+    /// Whether the latest request could be part of a flood.
+    is_possible: bool,
 }
 
 impl Flood {
     /// Counts a request. `target` is `None` if the request cannot be part of a flood.
     pub(super) fn started(&mut self, target: Option<Scope>) {
+        self.is_possible = target.is_some();
         if self.points == 0 {
             self.leader = target;
         }
@@ -26,6 +29,10 @@ impl Flood {
         } else {
             self.points.saturating_sub(COST_OF_OTHERS)
         };
+    }
+
+    pub(super) fn is_possible(&self) -> bool {
+        self.is_possible
     }
 
     pub(super) fn is_of(&self, target: Scope) -> bool {

@@ -1,20 +1,19 @@
-//! The health of one destination: what its failures mean, and how much it and each of its targets may be sent.
+//! The health of one destination: what its failures mean, and what it and each of its targets may be sent.
 //!
-//! A failure is charged to the smallest scope that explains it: the message, its target, or the destination. The
-//! destination and each target have a [`Circuit`] with a concurrency limit and, during an outage, a breaker.
+//! A failure is first of all a fact about its message. The [`Judge`] decides whether it uses an attempt, and how long the
+//! message waits in the table. Only patterns of failures affect other messages: they lower the limits of the [`Load`], and
+//! open the [`Circuits`], which pace the requests. [`Admission`] reads both to decide what starts.
 //!
-//! The [`Judge`] decides about a failure, and [`Outages`] applies that decision to the [`Circuits`]. [`Admission`]
-//! reads the circuits to decide what may start. The circuits belong to one relay, because the failures behind them may
-//! be those of one outbox's messages. The evidence, and the pauses that a target asks for, are in the group's [`Ledger`].
+//! The circuits belong to one relay, because the failures behind them may be those of one outbox's messages. The group has
+//! the destination's limit, the evidence, and the pauses that a target asks for.
 //!
 //! # Terms
 //!
 //! - A *target* is an address within a destination that can fail alone, such as a topic or an event type of a webhook.
-//! - A *scope* is what a circuit applies to: the whole destination, one target, or one part.
-//! - A *part* is the traffic of a single key to a target. It gets its own circuit if an error names that key's address.
-//! - A *repeat* is a record whose publish has failed before. Its next failure says less about an outage than a first one.
+//! - A *scope* is what a circuit or a limit applies to: the whole destination, or one target.
+//! - A *repeat* is a record whose publish has failed before. Its next failure says nothing about the load.
 //! - *Evidence* is the record of which attempts a scope accepted and which failed, in their order. It shows whether a
-//!   message fails alone, or together with all others. A part uses the evidence of its target.
+//!   message fails alone, or together with all others.
 //! - A *queue* has the waiting records of one scope: either its repeats or its other records. A [`QueueKey`] names it.
 //! - A *slot* is the capacity for one request in flight.
 //! - A *group* is a set of relays that share publishers and limits.
@@ -25,84 +24,89 @@ mod blame;
 mod breaker;
 mod circuit;
 mod circuits;
-mod concurrency;
 mod decision;
-mod endpoint;
-mod failure;
 mod flood;
-mod history;
-mod outages;
+mod load;
+mod probes;
 mod refusals;
-mod repeats;
-mod shedding;
-mod slots;
 mod standby;
-mod targets;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use self::admission::Admission;
+use self::admission::{Admission, Opening, Order, Precedence};
 use self::batches::Batches;
-use self::blame::{Judge, Judgement};
-pub(super) use self::breaker::requested_delay;
+use self::blame::{FailedRequest, Judge};
+use self::breaker::{Basis, Blocks, Breaker, Trip};
 use self::circuits::Circuits;
-use self::concurrency::Bounds;
-use self::decision::{Impact, Policy, may_be_busy};
-use self::endpoint::concerns_endpoint;
-use self::failure::FailedRequest;
-pub(super) use self::failure::Verdict;
-use self::flood::Flood;
-use self::outages::Outages;
-use self::repeats::RepeatOrder;
-use self::slots::SharedSlots;
+pub(super) use self::decision::Verdict;
+use self::decision::{Facts, batch_verdict, is_refusal, is_unreachable, needs_evidence, requested_delay};
+use self::load::Load;
+use self::refusals::RefusalLog;
 use self::standby::Standby;
 use super::buffer::Buffer;
-use super::protocol::{Attempt, Notice, QueueKey, Start};
+use super::protocol::{Attempt, Notice, QueueKey};
 use crate::health::{DestinationReport, Reach};
 use crate::id::MessageId;
-use crate::publisher::{FailureClass, PublishError};
+use crate::publisher::{FailureCause, FailureScope, PublishError};
 use crate::record::Record;
 use crate::refusals::Refusals;
 use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
 use crate::relay::destination::DestinationConfig;
-use crate::relay::group::{Blame, Ledger, Place};
+use crate::relay::group::{Blame, Ending, FailingPlace, Ledger, Limit, Permit, SharedLimit, Start};
 use crate::relay::scope::Scope;
 use crate::retry::RetryPolicy;
+
+/// The time within which a relay that cannot deliver leaves its lanes to another.
+const HANDOVER: Duration = Duration::from_secs(10);
+/// Plain errors are cheap, so each key is tried once. They pace all records only once this many messages have failed.
+const ERRORS_FOR_OUTAGE: usize = 16_384;
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// What a destination can start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Choice {
+    Record(MessageId),
+    /// It has records, but its limit is used up.
+    AwaitsSlot,
+    Nothing,
+}
 
 #[derive(Debug)]
 pub(super) struct HealthTracker {
     dest: usize,
     relay: Arc<Config>,
     ledger: Arc<Ledger>,
-    outages: Outages,
+    circuits: Circuits,
+    load: Load,
     judge: Judge,
-    /// Set if the targets compete for the slots of one endpoint, or for the few that their publisher allows.
-    slots: Option<SharedSlots>,
-    flood: Flood,
-    repeats: RepeatOrder,
+    order: Order,
     batches: Batches,
+    refusals: RefusalLog,
     standby: Standby,
+    /// Whether another relay reports that it can deliver.
+    has_able_peer: bool,
+    expire_at: Instant,
 }
 
 impl HealthTracker {
-    pub(super) fn new(dest: usize, relay: &Arc<Config>, now: Instant) -> Self {
+    pub(super) fn new(dest: usize, relay: &Arc<Config>, random: fastrand::Rng, now: Instant) -> Self {
         let config = &relay.destinations[dest];
         let ledger = relay.member.ledger(&config.name, config.instance);
-        let bounds = Bounds::new(config.max_in_flight, config.latency_limit);
-
         Self {
             dest,
             relay: relay.clone(),
-            outages: Outages::new(dest, Circuits::new(bounds, now), ledger.clone(), now),
-            judge: Judge::new(ledger.clone()),
+            circuits: Circuits::new(dest, ledger.clone()),
+            load: Load::new(config, &relay.member),
+            judge: Judge::new(ledger.clone(), config.grace_period, config.has_event_type_targets()),
             ledger,
-            slots: (config.has_one_endpoint || config.has_own_limit).then(SharedSlots::default),
-            flood: Flood::default(),
-            repeats: RepeatOrder::default(),
+            order: Order::new(random),
             batches: Batches::new(relay.settings.window_rows),
+            refusals: RefusalLog::default(),
             standby: Standby::default(),
+            has_able_peer: false,
+            expire_at: now + EXPIRY_INTERVAL,
         }
     }
 
@@ -110,36 +114,17 @@ impl HealthTracker {
         &self.relay.destinations[self.dest]
     }
 
-    /// The scope of the endpoint, if all targets share one.
-    fn shared_endpoint(&self) -> Option<Scope> {
-        self.config().has_one_endpoint.then_some(Scope::Destination)
-    }
-
     pub(super) fn circuits(&self) -> &Circuits {
-        self.outages.circuits()
+        &self.circuits
     }
 
     pub(super) fn take_notices(&mut self) -> std::vec::Drain<'_, Notice> {
-        self.outages.take_notices()
+        self.circuits.notices.drain(..)
     }
 
     /// The queue in which a record of a scope waits.
     pub(super) fn queue_key(&self, scope: Scope, record: &Record) -> QueueKey {
-        let failed_at = self.judge.history(record.id).map(|history| history.scope);
-        // A failure that was charged to a shared endpoint is repeated at that endpoint's pace.
-        let endpoint = self.shared_endpoint().filter(|endpoint| failed_at == Some(*endpoint));
-        QueueKey {
-            scope: endpoint.unwrap_or_else(|| self.narrow(scope, record)),
-            is_repeat: failed_at.is_some(),
-        }
-    }
-
-    /// The part of a scope that a record's key uses, while that part fails. Otherwise the scope itself.
-    fn narrow(&self, scope: Scope, record: &Record) -> Scope {
-        if self.circuits().failing_targets() == 0 {
-            return scope;
-        }
-        scope.of_key(record).filter(|part| self.circuits().is_failing(*part)).unwrap_or(scope)
+        QueueKey { scope, is_repeat: self.judge.failures(record) > 0 }
     }
 
     /// The rows of the largest batch that a message may join.
@@ -154,99 +139,161 @@ impl HealthTracker {
 
     // What may start
 
-    pub(super) fn admission(&self) -> Admission<'_> {
+    fn admission(&self) -> Admission<'_> {
+        let has_one_endpoint = self.config().has_event_type_targets();
         Admission {
             dest: self.dest,
-            shared_endpoint: self.shared_endpoint(),
-            circuits: self.circuits(),
+            has_one_endpoint,
+            circuits: &self.circuits,
+            load: &self.load,
             judge: &self.judge,
-            slots: self.slots.as_ref(),
-            flood: &self.flood,
-            repeats: &self.repeats,
         }
     }
 
-    /// Reports the failing targets' use of request slots to the group, which limits their total across its relays.
-    pub(super) fn share_failing_slots(
-        &mut self,
-        buffer: &Buffer,
-        place: &mut Place,
-        is_active: bool,
-        now: Instant,
-    ) {
-        if self.slots.is_none() {
-            return;
-        }
-
-        let failing =
-            buffer.busy_targets(self.dest).filter(|(scope, _)| self.circuits().keeps_failing(*scope));
-        let requests = failing.map(|(_, requests)| requests).sum();
-        let waits = is_active && requests == 0 && self.admission().is_failing_target_next(buffer, now);
-
-        let is_free = place.failing.update(requests, waits);
-        self.slots.iter_mut().for_each(|slots| slots.set_failing_slot(is_free));
+    /// Whether the oldest records of a queue must make room for the newest.
+    pub(super) fn needs_newest(&self, queue_key: QueueKey) -> bool {
+        self.admission().needs_newest(queue_key)
     }
 
-    /// Applies a pause or a recovery that another relay of the group has seen. Returns whether there was one. `name` names
-    /// the target.
-    pub(super) fn learn_from_group(
-        &mut self,
-        scope: Scope,
-        name: impl FnOnce() -> String,
-        now: Instant,
-    ) -> bool {
-        self.outages.adopt_pause(scope, name, now) || self.outages.adopt_recovery(scope, now)
+    /// Whether rows of a scope were left to the next sweep since it accepted a record.
+    pub(super) fn has_overflowed(&self, scope: Scope) -> bool {
+        self.circuits.get(scope).is_some_and(|circuit| circuit.has_swept_rows)
+    }
+
+    /// Whether a queue goes first as usual, and is limited only by the latency of its target.
+    pub(super) fn follows_latency(&self, queue_key: QueueKey, buffer: &Buffer, now: Instant) -> bool {
+        self.admission().precedence(queue_key, &self.order, buffer) == Precedence::Usual
+            && self.load.is(queue_key.scope, |limit| limit.follows_latency(now))
+    }
+
+    /// The destination's limit, which the relays of the group share.
+    pub(super) fn limit(&self) -> Arc<SharedLimit> {
+        self.load.whole.clone()
+    }
+
+    /// The record to start next.
+    pub(super) fn choose(&mut self, buffer: &mut Buffer, failing: &FailingPlace, now: Instant) -> Choice {
+        let dest = self.dest;
+        self.load.end_abandoned(dest, buffer, &mut self.circuits, now);
+        let is_paused = self.circuits.whole.blocker(false).is_some_and(|it| now < it.probe_at());
+        if is_paused || (!buffer.has_ready(dest) && buffer.held(dest).len() == 0) {
+            self.order.awaits_failing_slot = false;
+            return Choice::Nothing;
+        }
+
+        let whole = self.load.whole.lock();
+        let opening = Opening {
+            permit: whole.permit(now),
+            retry_share: whole.retry_share(),
+            is_slow: whole.is_slow(),
+            now,
+        };
+        drop(whole);
+        if opening.permit == Permit::Nothing {
+            return Choice::AwaitsSlot;
+        }
+
+        let has_one_endpoint = self.config().has_event_type_targets();
+        let admission = Admission {
+            dest,
+            has_one_endpoint,
+            circuits: &self.circuits,
+            load: &self.load,
+            judge: &self.judge,
+        };
+        admission.choose(&mut self.order, buffer, failing, opening).map_or(Choice::Nothing, Choice::Record)
+    }
+
+    /// Applies a pause that another relay of the group was asked for. Returns whether there was one. `name` names the target.
+    pub(super) fn adopt_pause(&mut self, scope: Scope, name: impl FnOnce() -> String, now: Instant) -> bool {
+        self.circuits.adopt_pause(scope, name, now)
     }
 
     pub(super) fn next_start(&self, now: Instant) -> Start {
         Start { number: self.ledger.next_event(), at: now }
     }
 
-    /// `share` is this relay's part of the destination's load.
-    pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer, share: f64) {
-        let is_failing = self.slots.is_some() && self.admission().keeps_failing(attempt.queue_key);
-        if let Some(slots) = &mut self.slots {
-            slots.started(is_failing);
+    /// `share` is this process's part of the destination's load.
+    pub(super) fn started(
+        &mut self,
+        attempt: &Attempt,
+        buffer: &Buffer,
+        failing: &mut FailingPlace,
+        share: f64,
+    ) {
+        let precedence = self.admission().precedence(attempt.queue_key, &self.order, buffer);
+        self.order.started(attempt, precedence, buffer);
+        self.load.started(attempt, &mut self.circuits, share);
+        if precedence == Precedence::Doubtful {
+            failing.update(self.load.doubtful(), false);
         }
-        if attempt.queue_key.is_repeat {
-            self.repeats.started();
-        } else {
-            // A batch needs the buffer to fill, and only a sweep would find a scheduled record again.
-            let may_flood = attempt.followers.is_empty() && !buffer.is_scheduled(attempt.record.id);
-            self.flood.started(may_flood.then_some(attempt.queue_key.scope));
-        }
-        let has_one_endpoint = self.config().has_one_endpoint;
-        self.outages.circuits_mut().started(attempt, buffer, has_one_endpoint, share);
+        self.circuits.started(attempt.queue_key, attempt.start.at);
+    }
+
+    /// Tells the group what this relay has in flight and waits for, once nothing more can start.
+    pub(super) fn end_turn(
+        &mut self,
+        buffer: &Buffer,
+        failing: &mut FailingPlace,
+        is_active: bool,
+        now: Instant,
+    ) {
+        self.load.end_abandoned(self.dest, buffer, &mut self.circuits, now);
+        let waits = is_active && self.order.awaits_failing_slot && buffer.held(self.dest).len() > 0;
+        failing.update(self.load.doubtful(), waits);
     }
 
     pub(super) fn timeouts(&self, buffer: &Buffer) -> impl Iterator<Item = Instant> {
-        let queues = buffer.held(self.dest).map(|(queue_key, _)| queue_key).chain([QueueKey::default()]);
-        let of_queues = queues.filter_map(move |QueueKey { scope, is_repeat }| {
-            self.circuits().get(scope)?.timeout(is_repeat, buffer.in_flight_at(self.dest, scope))
+        let scopes = buffer.held(self.dest).map(|(queue_key, _)| queue_key.scope).chain([Scope::Destination]);
+        let of_scopes = scopes.flat_map(|scope| {
+            [
+                self.circuits.breaker(scope).map(Breaker::probe_at),
+                self.load.target(scope).and_then(Limit::probe_at),
+            ]
         });
-        of_queues.chain(self.standby.timeout())
+        of_scopes.chain([self.load.whole.lock().probe_at(), self.standby.timeout()]).flatten()
     }
 
     // Results
 
     /// Notes that rows of a scope were left to the next sweep.
-    pub(super) fn swept(&mut self, scope: Scope, now: Instant) {
-        self.outages.circuits_mut().swept(scope, now);
+    pub(super) fn swept(&mut self, scope: Scope) {
+        self.circuits.entry(scope).has_swept_rows = true;
     }
 
     /// Forgets the failures of a message.
-    pub(super) fn published(&mut self, record: &Record, now: Instant) {
-        self.judge.published(record, now);
+    pub(super) fn published(&mut self, record: &Record) {
+        self.judge.published(record.id);
+        self.refusals.published(record);
         self.batches.remove(record.id);
     }
 
     /// Records a request that succeeded. Returns whether rows that were left to the next sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
-        let scope = self.circuits().parent(attempt.queue_key.scope);
-        self.judge.accepted([scope].into_iter().chain(self.shared_endpoint()), attempt.start.number, now);
+        let Attempt { start, queue_key: QueueKey { scope, .. }, .. } = *attempt;
+        self.ledger.accept(scope, start.number, now);
+        self.refusals.accepted(start.number);
         self.batches.accepted(scope, attempt);
+        self.order.accepted(attempt);
         self.standby.reset_trials();
-        self.outages.accepted(attempt, now)
+        self.circuits.accepted(scope, now);
+
+        let mut has_rows = false;
+        for scope in scope.and_destination() {
+            self.close(scope, |breaker| !breaker.is_declared_after(start.number));
+            if self.circuits.get(scope).is_some_and(|it| it.has_swept_rows && it.breaker.is_none()) {
+                self.circuits.entry(scope).has_swept_rows = false;
+                has_rows = true;
+            }
+        }
+        self.load.ended(start, Ending::Accepted, &mut self.circuits, now);
+        has_rows
+    }
+
+    fn close(&mut self, scope: Scope, matches: impl FnOnce(&Breaker) -> bool) {
+        if self.circuits.close_if(scope, matches).is_some_and(|it| it.has_stopped_all()) {
+            self.load.recover(scope);
+        }
     }
 
     /// Records a failure and returns what it means for the record. `name` is that of the record's target.
@@ -255,74 +302,118 @@ impl HealthTracker {
     /// messages is at fault.
     pub(super) fn failed(
         &mut self,
-        attempt: &mut Attempt,
+        attempt: &Attempt,
         error: &PublishError,
         retry: &RetryPolicy,
-        name: Option<String>,
+        name: Option<&str>,
         (now, random): (Instant, &mut fastrand::Rng),
     ) -> Verdict {
         let number = self.ledger.next_event();
-        let scope = self.charge(Scope::of(name.as_deref()), attempt, error, now);
-        attempt.queue_key.scope = self.failed_part(scope, &attempt.record, error, now);
-        let request = FailedRequest { attempt, scope, error, number, now };
-
-        let config = self.config();
-        let policy =
-            Policy { retry, grace_period: config.grace_period, is_adaptive: config.latency_limit.is_some() };
+        let request = FailedRequest { attempt, scope: Scope::of(name), error, number, now };
         let in_batch = self.split_batch(request);
-        let Judgement { decision, message, rules_out_overload } =
-            self.judge.failed(request, in_batch, self.outages.circuits(), policy);
 
-        if may_be_busy(error, policy) {
-            self.outages.circuits_mut().shed_load(request);
-        }
-        if request.needs_evidence() && decision.impact == Impact::Key {
-            self.outages.explain_outage(request.part(), usize::from(message.blame == Blame::None), now);
-        }
-        if rules_out_overload {
-            self.outages.circuits_mut().rule_out_overload(scope, now);
-        }
-        let name = error.key_target().map(str::to_owned).or(name).unwrap_or_default();
-        self.outages.failed(request, decision, name, random);
-
-        request.verdict(decision, message.failures.saturating_add(1), retry, random)
-    }
-
-    /// Decides whether a failure is charged to its own scope, or to an endpoint that all targets share.
-    fn charge(&mut self, scope: Scope, attempt: &Attempt, error: &PublishError, now: Instant) -> Scope {
-        if self.slots.is_some() {
-            self.outages.circuits_mut().count_failure(scope, error, now);
-        }
-
-        let Some(endpoint) = self.shared_endpoint() else { return scope };
-        if concerns_endpoint(
-            error,
-            self.circuits().keeps_failing(scope) && !self.circuits().is_blocking_all(endpoint),
-        ) {
-            return endpoint;
-        }
-
-        // An ordinary error shows that the endpoint takes requests again.
-        if error.class() == FailureClass::Failed {
-            self.outages.close(endpoint, attempt.start.number, now);
-        }
-        scope
-    }
-
-    /// What has failed within a scope. An error can name the address of a single key.
-    fn failed_part(&mut self, scope: Scope, record: &Record, error: &PublishError, now: Instant) -> Scope {
-        let names_key = error.key_target().is_some() && error.scope().is_some();
-        let Some(part) = scope.of_key(record).filter(|_| names_key) else {
-            return self.narrow(scope, record);
+        let (facts, cost) = if needs_evidence(error) {
+            self.judge.failed(request, in_batch, self.may_hand_over(request))
+        } else {
+            Facts::by_class(attempt.record.attempts, error)
         };
-        self.outages.circuits_mut().add_part(part, scope, now);
-        part
+        let runs = self.reduce_load(request, facts.is_passed_over, cost);
+        self.update_circuits(request, (facts.blame, cost), runs, name.unwrap_or_default(), random);
+
+        if !attempt.followers.is_empty() {
+            return batch_verdict(error);
+        }
+        if needs_evidence(error) {
+            self.refusals.failed(&attempt.record, error, (number, facts.failures == 0), now);
+        }
+        if is_unreachable(error) { Verdict::Requeue } else { facts.verdict(error, cost, retry, random) }
+    }
+
+    /// Whether another relay may succeed, and is about to get the lanes.
+    fn may_hand_over(&self, FailedRequest { scope, now, .. }: FailedRequest<'_>) -> bool {
+        self.has_able_peer && self.circuits.breaker(scope).is_none_or(|it| now < it.since() + HANDOVER)
+    }
+
+    /// Ends a failed request. Returns whether the destination, and whether the target, refuses a run of requests.
+    fn reduce_load(&mut self, request: FailedRequest<'_>, is_passed_over: bool, cost: u32) -> [bool; 2] {
+        let FailedRequest { attempt, error, now, .. } = request;
+        let ending = match error.cause() {
+            _ if !needs_evidence(error) && !is_unreachable(error) => Ending::Other,
+            FailureCause::Timeout => Ending::TimedOut,
+            _ if is_refusal(error) && cost == 0 && !is_unreachable(error) => Ending::Refused,
+            _ => Ending::Other,
+        };
+
+        self.order.was_refused |= ending == Ending::Refused;
+        if attempt.queue_key.is_repeat {
+            for scope in attempt.queue_key.scope.and_destination() {
+                self.circuits.entry(scope).retries.failed(is_passed_over && is_refusal(error));
+            }
+        }
+        self.load.ended(attempt.start, ending, &mut self.circuits, now)
+    }
+
+    /// Opens and closes the circuits after a failure.
+    fn update_circuits(
+        &mut self,
+        request: FailedRequest<'_>,
+        (blame, cost): (Blame, u32),
+        [whole_refuses, target_refuses]: [bool; 2],
+        name: &str,
+        random: &mut fastrand::Rng,
+    ) {
+        let FailedRequest { attempt, scope, error, number, now } = request;
+        let began = attempt.start.number;
+        let trip = |basis| Trip { error, basis, began, number, now };
+        let endpoint = if self.config().has_one_endpoint { Scope::Destination } else { scope };
+        let is_paced = |scope| self.circuits.get(scope).is_some_and(|it| it.blocker(false).is_some());
+        let [paces_whole, paces_target] =
+            [whole_refuses || is_paced(endpoint), target_refuses || is_paced(scope)];
+
+        if is_unreachable(error) {
+            return self.circuits.trip(Scope::Destination, trip(Basis::Declared), name, random);
+        }
+        let speaks_for_all = error.scope() == Some(FailureScope::Target) || paces_target || paces_whole;
+        if needs_evidence(error)
+            && requested_delay(error).is_some()
+            && speaks_for_all
+            && !error.is_confined_to_key()
+        {
+            return self.circuits.trip(endpoint, trip(Basis::Declared), name, random);
+        }
+
+        // The destination has taken the request. After a plain error, it also wants further ones.
+        self.ledger.lift(scope, began, now);
+        let is_cheap = !is_refusal(error) && error.cause() != FailureCause::Timeout;
+        for scope in scope.and_destination() {
+            let ends_pacing = is_cheap && scope != request.scope;
+            self.close(scope, |it| !it.is_declared_after(began) && (it.is_declared() || ends_pacing));
+        }
+        if !needs_evidence(error) {
+            return;
+        }
+
+        let [_, evidence] = self.ledger.evidence(scope);
+        let blocks = match (paces_target && !is_cheap) || evidence.others(None) >= ERRORS_FOR_OUTAGE {
+            _ if cost > 0 => Blocks::Nothing,
+            true => Blocks::All,
+            false => Blocks::Repeats,
+        };
+        match blame {
+            Blame::Fresh if !target_refuses => self.close(scope, |it| !it.is_declared()),
+            Blame::Lasting if cost > 0 => {}
+            Blame::Lasting => self.circuits.trip(scope, trip(Basis::BadMessages), name, random),
+            _ => self.circuits.trip(scope, trip(Basis::Inferred { blocks }), name, random),
+        }
+        if endpoint != scope && paces_whole && !is_cheap {
+            self.circuits.trip(endpoint, trip(Basis::Inferred { blocks: Blocks::All }), name, random);
+        }
     }
 
     /// Splits a batch that has failed. For a single record, returns the start of the failed batch that it explains.
     fn split_batch(&mut self, request: FailedRequest<'_>) -> Option<u64> {
         let FailedRequest { attempt, scope, error, now, .. } = request;
-        if !request.is_batch() {
+        if attempt.followers.is_empty() {
             return self.batches.explain(scope, &attempt.record);
         }
 
@@ -331,50 +422,55 @@ impl HealthTracker {
         None
     }
 
+    /// Forgets a message, and an outage that was inferred from it alone.
     pub(super) fn dead_lettered(&mut self, attempt: &Attempt, now: Instant) {
+        let scope = attempt.queue_key.scope;
         self.batches.remove(attempt.record.id);
-        if self.judge.dead_lettered(attempt.record.id) {
-            self.outages.explain_outage(attempt.queue_key.scope, 1, now);
-        }
+        self.judge.dead_lettered(attempt.record.id, now);
+
+        let [_, evidence] = self.ledger.evidence(scope);
+        self.close(scope, |it| !it.is_declared() && evidence.others(None) == 0);
     }
 
     // The destination as a whole
 
     /// Allows every breaker to probe now, at an operator's request.
     pub(super) fn end_pauses(&mut self, now: Instant) {
-        self.outages.end_pauses_if(|_, _| true, now);
+        self.circuits.end_pauses_if(|_, _| true, now);
     }
 
     /// Applies new settings of the publisher, under which the earlier failures may not recur.
     pub(super) fn reconfigured(&mut self, now: Instant) {
-        self.judge.forget_refusals();
+        self.refusals = RefusalLog::default();
         self.end_pauses(now);
     }
 
     /// Notes whether another relay reports that it can deliver.
     pub(super) fn set_able_peer(&mut self, exists: bool) {
-        self.judge.set_able_peer(exists);
+        self.has_able_peer = exists;
     }
 
     /// Expires old outages and updates the standby state. Returns whether to probe the destination.
     pub(super) fn tick(&mut self, has_lanes: impl Fn() -> bool, now: Instant) -> bool {
         let was_standby = self.standby.is_active();
-        self.outages.end_lifted_pauses(now);
-        if !was_standby {
-            self.outages.expire_outages(now);
+        self.circuits.end_lifted_pauses(now);
+        if !was_standby && now >= self.expire_at {
+            self.expire_at = now + EXPIRY_INTERVAL;
+            self.circuits.expire(now);
         }
 
-        let probes = self.standby.update(self.outages.is_down(), has_lanes, now);
+        let probes = self.standby.update(self.circuits.is_down(), has_lanes, now);
         if self.standby.is_active() && !was_standby {
-            self.outages.notify(Notice::Standby(self.dest));
+            self.circuits.notices.push(Notice::Standby(self.dest));
         }
         probes
     }
 
     pub(super) fn probed(&mut self, succeeded: bool, now: Instant) {
         if self.standby.probed(succeeded, now) {
-            self.outages.notify(Notice::Rejoining(self.dest));
-            self.outages.forget_outages(now);
+            self.circuits.notices.push(Notice::Rejoining(self.dest));
+            self.circuits.forget(|_| true);
+            self.load.recover(Scope::Destination);
         }
     }
 
@@ -387,22 +483,22 @@ impl HealthTracker {
 
     /// Whether the other relays should learn of a new kind of failure now.
     pub(super) fn take_announcement(&mut self, now: Instant) -> bool {
-        self.judge.take_announcement(now)
+        self.refusals.take_announcement(now)
     }
 
     pub(super) fn succeeded_at(&self) -> Option<Instant> {
-        self.outages.succeeded_at()
+        self.circuits.succeeded_at()
     }
 
     pub(super) fn report(&self, now: Instant) -> DestinationReport {
         // Without a connection, the relay fails whatever it sends.
-        let refusals =
-            if self.circuits().is_unreachable() { Refusals::default() } else { self.judge.refusals(now) };
+        let is_unreachable = self.circuits.whole.breaker.as_ref().is_some_and(Breaker::is_unreachable);
         DestinationReport {
             reach: self.reach(),
             is_standby: self.standby.is_active(),
-            refusals: Some(refusals),
-            ..self.outages.report(self.shared_endpoint(), now)
+            refusals: Some(if is_unreachable { Refusals::default() } else { self.refusals.report(now) }),
+            concurrency: self.load.whole.lock().size(),
+            ..self.circuits.report(now)
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::hash::fnv1a;
 use crate::id::MessageId;
-use crate::publisher::PublishError;
+use crate::publisher::{FailureCause, PublishError};
 use crate::record::Record;
 use crate::refusals::{Digests, Refusals};
 
@@ -18,20 +18,20 @@ const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// When a failure happened.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Occurrence {
+struct Occurrence {
     /// The number of this event.
-    pub(super) number: u64,
+    number: u64,
     /// The latest start of an attempt that was accepted.
-    pub(super) accepted: u64,
-    /// Whether it is the first failure of its message.
-    pub(super) is_first: bool,
-    pub(super) at: Instant,
+    accepted: u64,
+    at: Instant,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct RefusalLog {
     types: BTreeMap<String, Refusal>,
     messages: BTreeMap<MessageId, Refusal>,
+    /// The latest start of an attempt that was accepted.
+    accepted: u64,
     has_new_type: bool,
     announced_at: Option<Instant>,
 }
@@ -48,16 +48,27 @@ struct Refusal {
 }
 
 impl RefusalLog {
-    pub(super) fn failed(&mut self, record: &Record, error: &PublishError, occurrence: Occurrence) {
+    /// Takes the number of the event, and whether it is the first failure of its message.
+    pub(super) fn failed(
+        &mut self,
+        record: &Record,
+        error: &PublishError,
+        (number, is_first): (u64, bool),
+        at: Instant,
+    ) {
+        let occurrence = Occurrence { number, accepted: self.accepted, at };
         let kind = error_kind(error);
         self.has_new_type |= !self.types.contains_key(&record.event_type);
 
-        add(&mut self.types, MAX_TYPES, record.event_type.clone(), kind, occurrence).is_evidence |=
-            occurrence.is_first;
+        add(&mut self.types, MAX_TYPES, record.event_type.clone(), kind, occurrence).is_evidence |= is_first;
         add(&mut self.messages, MAX_MESSAGES, record.id, kind, occurrence).is_evidence = true;
     }
 
-    pub(super) fn accepted(&mut self, record: &Record) {
+    pub(super) fn accepted(&mut self, began: u64) {
+        self.accepted = self.accepted.max(began);
+    }
+
+    pub(super) fn published(&mut self, record: &Record) {
         self.types.remove(&record.event_type);
         self.messages.remove(&record.id);
     }
@@ -72,11 +83,10 @@ impl RefusalLog {
         is_due
     }
 
-    /// `accepted` is the latest start of an attempt that was accepted.
-    pub(super) fn report(&self, accepted: u64, now: Instant) -> Refusals {
+    pub(super) fn report(&self, now: Instant) -> Refusals {
         Refusals {
-            types: digests(&self.types, accepted, now),
-            messages: digests(&self.messages, accepted, now),
+            types: digests(&self.types, self.accepted, now),
+            messages: digests(&self.messages, self.accepted, now),
         }
     }
 }
@@ -84,7 +94,8 @@ impl RefusalLog {
 /// What must be equal for two relays to fail in the same way. A denial can be the fault of one relay's settings, so its
 /// reason counts, without the details. A broken server can alternate between all other errors.
 fn error_kind(error: &PublishError) -> &str {
-    error.hint().and_then(|_| error.reason().split(": ").next()).unwrap_or_default()
+    let is_denial = matches!(error.cause(), FailureCause::Denied | FailureCause::Unroutable(_));
+    error.reason().split(": ").next().filter(|_| is_denial).unwrap_or_default()
 }
 
 fn add<'a, K: Ord + std::fmt::Display>(

@@ -1,6 +1,5 @@
 //! Drains a backlog into a [`Server`] in simulated time, and measures the effects.
 
-use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use posthaste::{Message, Relay, RelayGroup};
 use tokio::time::Instant;
 
 use super::server::{Layout, Server, event};
-use crate::support::{Running, TestStore, database, enqueue, many, millis, pass, secs, start};
+use crate::support::*;
 
 /// A drain that takes longer is cut off.
 const MAX_DRAIN: Duration = Duration::from_secs(1_500);
@@ -39,8 +38,6 @@ pub(super) struct Case {
     pub(super) workers: usize,
     pub(super) messages: usize,
     pub(super) cost: Cost,
-    /// Each busy worker adds this to the time of a request.
-    pub(super) contention: Duration,
     /// This many requests at the start of the backlog need a new connection, so that later ones overtake them.
     pub(super) connecting: usize,
     /// Whether the requests of a burst arrive in any order, as they do if each needs a connection.
@@ -80,7 +77,6 @@ impl Case {
             workers,
             messages,
             cost: Rc::new(cost),
-            contention: Duration::ZERO,
             connecting: 0,
             shuffles: false,
             types: Types::Rotating(1),
@@ -110,6 +106,13 @@ impl Case {
         worst
     }
 
+    /// The seconds that the backlog takes if all usable workers are always busy.
+    pub(super) fn ideal_seconds(&self) -> f64 {
+        let mut random = fastrand::Rng::with_seed(0);
+        let work: u64 = (0..self.messages).map(|index| (self.cost)(index, &mut random)).sum();
+        millis(work).as_secs_f64() / self.workers.min(256) as f64
+    }
+
     pub(super) async fn run(&self, seed: u64) -> Figures {
         let server = Server::new(self.layout, self.timeout, seed);
         let stores: Vec<_> = (0..self.outboxes).map(|_| database(6)).collect();
@@ -117,7 +120,6 @@ impl Case {
         // The relays divide the lanes.
         pass(secs(10)).await;
 
-        server.set_contention(self.contention);
         server.scale(self.workers, self.cold_start);
         enqueue(&stores[0], &many(self.fast_backlog, |key| event("type0", key, 1)));
         while server.delivered() < self.fast_backlog {
@@ -173,17 +175,6 @@ impl Case {
             wait: waits[waits.len() / 2].as_secs_f64(),
         }
     }
-}
-
-/// Runs a future in simulated time, and then ends the tasks that it has started.
-pub(super) fn simulate<T>(run: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    runtime.expect("a runtime").block_on(run)
-}
-
-/// The seeds of a test. `POSTHASTE_SEEDS` overrides their number.
-pub(super) fn seeds(usual: u64) -> Range<u64> {
-    0..std::env::var("POSTHASTE_SEEDS").map_or(usual, |count| count.parse().expect("a number"))
 }
 
 /// Starts this many processes, each of which serves all outboxes.

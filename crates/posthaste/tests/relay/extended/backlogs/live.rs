@@ -5,7 +5,7 @@ use std::time::Duration;
 use posthaste::{Message, MessageId};
 use tokio::time::{Instant, sleep_until};
 
-use super::case::{seeds, simulate, start_relays};
+use super::case::start_relays;
 use super::server::{Fate, Layout, Server, event, log_normal};
 use crate::support::*;
 

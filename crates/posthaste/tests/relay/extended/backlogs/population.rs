@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::case::{seeds, simulate, start_relays};
+use super::case::start_relays;
 use super::server::{Fate, Layout, STEADY, Server, Shape, event, log_normal};
 use crate::support::*;
 
@@ -46,10 +46,6 @@ pub(super) struct Service {
     requests: f64,
     /// The share of requests that no worker has got.
     pub(super) refused: f64,
-}
-
-pub(super) fn pick<T: Copy>(choices: &[T], random: &mut fastrand::Rng) -> T {
-    choices[random.usize(..choices.len())]
 }
 
 impl Profile {

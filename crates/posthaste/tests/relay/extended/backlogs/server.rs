@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use posthaste::{
-    BatchKeys, BatchOutcome, Batching, FailureScope, Message, MessageId, PublishError, Publisher,
-    PublisherLimits, Record, async_trait,
+    BatchKeys, BatchOutcome, Batching, FailureCause, FailureScope, Message, MessageId, PublishError,
+    Publisher, PublisherLimits, Record, async_trait,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -80,8 +80,6 @@ struct State {
     random: fastrand::Rng,
     /// Multiplies the time of each request.
     slowdown: f64,
-    /// Each busy worker adds this to the time of a request.
-    contention: Duration,
     /// This many further requests need a new connection.
     connecting: usize,
     /// Whether the requests of a burst arrive in any order.
@@ -111,7 +109,6 @@ impl Server {
             workers: Vec::new(),
             random,
             slowdown: 1.0,
-            contention: Duration::ZERO,
             connecting: 0,
             shuffles: false,
             received: 0,
@@ -145,10 +142,6 @@ impl Server {
 
     pub(super) fn set_gateway(&self, gateway: impl FnMut(usize, f64) -> Fate + Send + 'static) {
         self.state().gateway = Box::new(gateway);
-    }
-
-    pub(super) fn set_contention(&self, contention: Duration) {
-        self.state().contention = contention;
     }
 
     pub(super) fn set_shuffling(&self, shuffles: bool) {
@@ -200,10 +193,8 @@ impl Server {
 
         let state = &mut *self.state();
         let now = Instant::now();
-        let busy = state.unfinished.len().min(state.workers.len());
-        let contention = state.contention.mul_f64(busy as f64);
         let factor = state.slowdown * (state.shape)(&mut state.random);
-        let work = (millis(cost) + contention).mul_f64(factor).min(state.longest);
+        let work = millis(cost).mul_f64(factor).min(state.longest);
 
         let free_at = state.workers.iter_mut().min().expect("there is a worker");
         let ends = now.max(*free_at) + work;
@@ -257,7 +248,9 @@ impl Publisher for Server {
     }
 
     fn timeout_error(&self) -> PublishError {
-        PublishError::unavailable("timed out").with_scope(FailureScope::Unknown).with_timeout()
+        PublishError::unavailable("timed out")
+            .with_scope(FailureScope::Unknown)
+            .with_cause(FailureCause::Timeout)
     }
 
     fn target(&self, record: &Record) -> Option<String> {

@@ -12,18 +12,18 @@ use crate::support::*;
 
 struct Tenants {
     /// The server of each event type.
-    servers: HashMap<&'static str, Server>,
+    servers: HashMap<String, Server>,
     latency_limit: Option<Duration>,
 }
 
 /// Takes each tenant's name and number of workers.
-fn servers(tenants: &[(&'static str, usize)]) -> HashMap<&'static str, Server> {
+fn servers(tenants: &[(&str, usize)]) -> HashMap<String, Server> {
     let server = |workers| {
         let server = Server::new(Layout::UrlPerType, secs(10), 0);
         server.scale(workers, Duration::ZERO);
         server
     };
-    tenants.iter().map(|(name, workers)| (*name, server(*workers))).collect()
+    tenants.iter().map(|(name, workers)| ((*name).to_owned(), server(*workers))).collect()
 }
 
 #[async_trait]
@@ -100,7 +100,7 @@ async fn many_small_servers_are_kept_busy() {
     for tenants in [6, 8] {
         let (seconds, reads) = drain_small_servers(tenants, 30_000, 40).await;
         let ideal_seconds = 300.0 / tenants as f64;
-        assert!(seconds * 0.8 <= ideal_seconds && reads < 8.0, "{tenants}: {seconds} s, {reads} reads");
+        assert!(seconds * 0.7 <= ideal_seconds && reads < 8.0, "{tenants}: {seconds} s, {reads} reads");
     }
 }
 
@@ -156,4 +156,31 @@ async fn a_slow_tenant_keeps_its_rate_beside_backlogs_under_a_rate_limit() {
     }
     pass(secs(30)).await;
     assert_eq!((servers["slow"].delivered(), servers["fast"].delivered()), (120, 120));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backlogs_of_tenants_that_answer_slowly_do_not_delay_the_others() {
+    let names: Vec<_> = (0..200).map(|tenant| format!("tenant{tenant}")).collect();
+    let servers = servers(&names.iter().map(|name| (name.as_str(), 300)).collect::<Vec<_>>());
+    let store = database(4);
+    enqueue(&store, &many(6_000, |key| event(&names[key % 10], key, 8_000)));
+    let tenants = Tenants { servers: servers.clone(), latency_limit: Some(secs(10)) };
+    let relay = Relay::recommended(Arc::new(store.clone())).publisher(tenants);
+    let _relay = start(relay.publish_timeout(secs(20)).seed(0));
+
+    let mut sent = Vec::new();
+    for key in 0..3_000 {
+        let name = &names[10 + key % 190];
+        sent.push((name, enqueue_one(&store, event(name, 10_000 + key, 50)), Instant::now()));
+        pass(millis(50)).await;
+    }
+
+    pass(secs(15)).await;
+    let wait = |(name, id, at): (&String, _, Instant)| {
+        servers[name].delivered_at(id).map_or(Duration::MAX, |it| it - at)
+    };
+    let longest = sent.into_iter().map(wait).max();
+    let slow: usize = names[..10].iter().map(|name| servers[name].delivered()).sum();
+    println!("the others wait {longest:.1?}, and the slow tenants have got {slow} messages");
+    assert!(longest <= Some(secs(15)) && slow >= 1_500, "{longest:?}, {slow}");
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use super::round::{Burst, Round, Sample};
 use super::verdict::{Receiver, URGENT_LATENCY, Verdict, is_parallel};
-use crate::relay::engine::protocol::Start;
+use crate::relay::group::start::Start;
 
 /// The eighths of a round that have a result. It is judged without the last, so that a lost request does not hold it up.
 const HALF: usize = 4;
@@ -131,11 +131,6 @@ impl Search {
 
     /// `share` is this search's part of the receiver's load.
     pub(super) fn started(&mut self, start: Start, load: usize, share: f64) {
-        // A cancelled request never gets a result.
-        if self.round.filled_at().is_some_and(|at| (start.at - at) / 2 > self.receiver.timeout) {
-            self.interrupt();
-        }
-
         if self.limit > self.base {
             self.latest_above_base = start.number;
             self.latest_trial = self.limit;
@@ -163,25 +158,14 @@ impl Search {
         }
     }
 
-    pub(super) fn forget(&mut self, start: Start) {
-        self.previous.release(start);
-        self.round.forget(start);
+    pub(super) fn forget(&mut self, number: u64) {
+        self.round.forget(number);
     }
 
     /// Discards the current round. A trial counts as lost.
-    pub(super) fn interrupt(&mut self) {
+    fn interrupt(&mut self) {
         self.unconfirmed = None;
         if self.limit == self.base { self.begin_round(self.base) } else { self.reject(self.limit) }
-    }
-
-    /// Records one of several timeouts in a row. Without responses, a round cannot end. But requests from before a trial
-    /// of a lower limit say nothing against it.
-    pub(super) fn stalled(&mut self, start: Start) {
-        if self.limit < self.base && !self.round.includes(start) {
-            self.forget(start);
-        } else {
-            self.interrupt();
-        }
     }
 
     /// Ends any trial, and continues from a base of at least this limit. A trial of no more than that has won.
@@ -194,13 +178,13 @@ impl Search {
         self.limit = self.base;
     }
 
-    /// Reacts to a queue that outlasts the timeout. Unless a trial has caused it, the search starts again within these bounds.
-    pub(super) fn overloaded(&mut self, start: Start, min: usize, max: usize) {
+    /// Reacts to a queue that outlasts the timeout. Unless a trial has caused it, the search starts again from at most `max`.
+    pub(super) fn overloaded(&mut self, start: Start, max: usize) {
         let is_from_lost_trial = start.number <= self.latest_above_base && self.latest_trial > self.base;
         if self.limit > self.base {
             self.interrupt();
         } else if !is_from_lost_trial {
-            let base = (self.base / 2).max(min).min(max);
+            let base = (self.base / 2).clamp(1, max);
             *self = Self { is_climbing: false, ..Self::new(base, self.max, self.receiver.timeout) };
         }
     }

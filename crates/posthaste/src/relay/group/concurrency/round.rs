@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::relay::engine::protocol::Start;
+use crate::relay::group::start::Start;
 
 /// A response that takes less than this part of the mean may have bypassed the workers.
 const BYPASS_LATENCY: f64 = 0.25;
@@ -18,8 +18,6 @@ const JUMPED_LATENCY: f64 = 0.8;
 pub(super) struct Sample {
     /// The mean number of requests in flight when its own were sent.
     pub(super) load: f64,
-    /// The earlier requests that have outlasted it. They hold slots, but do not wait in its queue.
-    pub(super) stuck: f64,
     pub(super) latency: f64,
     /// The standard deviation of the latency, relative to its mean.
     pub(super) spread: f64,
@@ -76,9 +74,6 @@ pub(super) struct Round {
     /// Those of the members, from the fastest.
     results: Vec<Outcome>,
     timeouts: usize,
-    /// The number of its first start, and the requests from before it that have no result yet.
-    first: u64,
-    earlier: usize,
     /// The number of requests that have ended, including those that are not members.
     ended: usize,
     /// Whether the limit has been used up.
@@ -99,32 +94,18 @@ impl Round {
         if self.skipped > 0 {
             self.skipped -= 1;
         } else if self.members.len() < self.size {
-            if self.first == 0 {
-                self.first = start.number;
-                self.earlier = load.saturating_sub(1);
-            }
             self.members.push(Member { start, load, peers, ended: self.ended });
         }
     }
 
-    /// When its last member started, once it has all of them.
-    pub(super) fn filled_at(&self) -> Option<Instant> {
-        self.members.get(self.size.checked_sub(1)?).map(|member| member.start.at)
-    }
-
-    pub(super) fn includes(&self, start: Start) -> bool {
-        self.index(start).is_some()
-    }
-
-    fn index(&self, start: Start) -> Option<usize> {
-        self.members.binary_search_by_key(&start.number, |member| member.start.number).ok()
+    fn index(&self, number: u64) -> Option<usize> {
+        self.members.binary_search_by_key(&number, |member| member.start.number).ok()
     }
 
     /// Records a success or a timeout. Returns whether the request is a member.
     pub(super) fn ended(&mut self, start: Start, is_timeout: bool, now: Instant) -> bool {
         self.ended += 1;
-        self.release(start);
-        let Some(index) = self.index(start) else { return false };
+        let Some(index) = self.index(start.number) else { return false };
 
         let member = &self.members[index];
         let latency = (now - start.at).as_secs_f64();
@@ -136,15 +117,9 @@ impl Round {
         true
     }
 
-    /// Notes that a request no longer holds its slot.
-    pub(super) fn release(&mut self, start: Start) {
-        self.earlier = self.earlier.saturating_sub(usize::from(start.number < self.first));
-    }
-
     /// Leaves out a request whose failure says nothing about the latency. A later one takes its place.
-    pub(super) fn forget(&mut self, start: Start) {
-        self.release(start);
-        if let Some(index) = self.index(start) {
+    pub(super) fn forget(&mut self, number: u64) {
+        if let Some(index) = self.index(number) {
             self.members.remove(index);
         }
     }
@@ -152,7 +127,7 @@ impl Round {
     /// The sample, once this many eighths of the members have a result. The others count as the slowest of those.
     #[expect(clippy::cast_precision_loss, reason = "the counts are small")]
     pub(super) fn sample(&self, eighths: usize) -> Option<Sample> {
-        self.filled_at()?;
+        self.members.get(self.size.checked_sub(1)?)?;
         let results = self.results.get(..(self.size * eighths).div_ceil(8))?;
         let slowest = std::iter::repeat(results.last()?);
         let latencies = results.iter().chain(slowest).take(self.size).map(|result| result.latency);
@@ -170,7 +145,6 @@ impl Round {
         };
         Some(Sample {
             load: self.members.iter().map(|member| member.load).sum::<usize>() as f64 / size,
-            stuck: self.earlier as f64,
             latency,
             spread,
             error: spread / size.sqrt(),

@@ -52,8 +52,7 @@ impl Receiver {
 
     pub(super) fn compare(self, first: Sample, second: Sample) -> Verdict {
         let (low, high) = if first.load < second.load { (first, second) } else { (second, first) };
-        let stuck = low.stuck.min(high.stuck).min(low.load - 1.0);
-        let load = ((high.load - stuck) / (low.load - stuck)).ln();
+        let load = (high.load / low.load).ln();
         let latency = (high.latency / low.latency).ln();
         let error = high.error.hypot(low.error);
 
