@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use posthaste::FailureClass::{Failed, Unavailable};
 use posthaste::{
-    BatchKeys, BatchOutcome, Batching, FailureClass, FailureScope, MemoryStore, PublishError, Publisher,
-    Record, async_trait,
+    BatchKeys, BatchOutcome, Batching, FailureScope, MemoryStore, PublishError, Publisher, Record,
+    async_trait,
 };
 use posthaste_connect::{ReloadingPublisher, Secret, Tls, TlsOptions, watch_file};
 use posthaste_testkit::record;

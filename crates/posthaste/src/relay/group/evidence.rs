@@ -50,11 +50,17 @@ impl Evidence {
     }
 
     pub(crate) fn accept(&mut self, began: u64, ended: u64, now: Instant) {
+        // The late answers of a server that has stopped end the same failures again.
+        let earlier = self.ended_after(began);
         *self = Self {
             newest_accepted: self.newest_accepted.max(began),
             accepted: ended,
             accepted_at: Some(now),
-            recovered: if self.unexplained > 0 { (ended, self.unexplained) } else { self.recovered },
+            recovered: if self.unexplained > 0 {
+                (ended, self.unexplained + earlier)
+            } else {
+                self.recovered
+            },
             ..Self::default()
         };
     }
@@ -75,13 +81,18 @@ impl Evidence {
         if self.recovered.0 > number { self.recovered.1 } else { 0 }
     }
 
+    /// Whether an earlier request was accepted after an attempt `began`, while hardly any other message was failing.
+    fn has_accepted_beside(&self, began: u64) -> bool {
+        self.accepted > began && self.ended_after(began) < FAILURES_FOR_OUTAGE
+    }
+
     /// Judges the failure of an attempt that `began` then.
     pub(crate) fn blame(&self, began: u64, previous: Option<Failure>) -> Blame {
         let others = self.others(previous);
         match previous {
             _ if self.has_overtaken(began) => Blame::Fresh,
             Some(last) if self.has_overtaken(last.began) && others < FAILURES_FOR_OUTAGE => Blame::Fresh,
-            Some(last) if self.accepted > last.began && others == 0 => Blame::Fresh,
+            Some(last) if others == 0 && self.has_accepted_beside(last.began) => Blame::Fresh,
             Some(last) if last.was_blamed && others == 0 => Blame::Lasting,
             _ => Blame::None,
         }
@@ -142,6 +153,7 @@ mod tests {
             ("a( a- b( b+ a( a-", ".a", "another succeeded in between"),
             ("b( a( a- b+ a( a- a( a-", ".aa", "the last of a batch"),
             ("b( a( c( b+ a- c- a( a- c( c-", "....", "the start of an outage"),
+            ("b( a( c( d( a- c- d- b+ a( a-", "....", "a late answer during an outage"),
             ("a( b( b+ a- c( c- a( a- a( a-", "a.a.", "an outage after it was blamed"),
             ("a( a- b( b+ c( c- d( d- e( e- a( a-", ".....", "an outage between its attempts"),
         ] {
