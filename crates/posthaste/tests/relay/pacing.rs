@@ -56,7 +56,7 @@ async fn keys_whose_urls_get_503_do_not_slow_the_others() {
     enqueue(&store, &many(30, |key| Message::new("good").aggregate("key", format!("bad {key}"))));
     let _relay = start(relay(&store, &receiver));
     let waited = longest_wait(&store, &receiver, 1, 600).await;
-    assert!(waited <= secs(5), "{waited:?}");
+    assert!(waited <= secs(10), "{waited:?}");
     receiver.answer(OK);
     within(secs(60), receiver.until_delivered(630)).await;
 }

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 /// When this many messages, or targets, fail and none succeeds, all of them are assumed to fail.
 pub(crate) const FAILURES_FOR_OUTAGE: usize = 3;
+/// Failures between acceptances that are closer than this are no outage.
+const SHORTEST_OUTAGE: Duration = Duration::from_secs(1);
 /// Failures that are further apart belong to different outages. It exceeds the longest pause between a relay's trials.
 const OUTAGE_MEMORY: Duration = Duration::from_hours(1);
 
@@ -18,6 +20,8 @@ pub(crate) struct Evidence {
     accepted_at: Option<Instant>,
     /// The number of the latest acceptance that followed unexplained failures, and how many those were.
     recovered: (u64, usize),
+    /// The same for the latest acceptance that followed a pause.
+    resumed: (u64, usize),
     /// The messages that have failed since the latest acceptance, other than those that were blamed.
     unexplained: usize,
     /// The first and the latest of those failures.
@@ -52,15 +56,15 @@ impl Evidence {
     pub(crate) fn accept(&mut self, began: u64, ended: u64, now: Instant) {
         // The late answers of a server that has stopped end the same failures again.
         let earlier = self.ended_after(began);
+        let recovered =
+            if self.unexplained > 0 { (ended, self.unexplained + earlier) } else { self.recovered };
+        let has_paused = self.accepted_at.is_none_or(|at| now >= at + SHORTEST_OUTAGE);
         *self = Self {
             newest_accepted: self.newest_accepted.max(began),
             accepted: ended,
             accepted_at: Some(now),
-            recovered: if self.unexplained > 0 {
-                (ended, self.unexplained + earlier)
-            } else {
-                self.recovered
-            },
+            recovered,
+            resumed: if has_paused && self.unexplained > 0 { recovered } else { self.resumed },
             ..Self::default()
         };
     }
@@ -81,6 +85,11 @@ impl Evidence {
         if self.recovered.0 > number { self.recovered.1 } else { 0 }
     }
 
+    /// The same, if nothing was accepted for a while. A steady stream with bad messages has no such pause.
+    pub(crate) fn outage_after(&self, number: u64) -> usize {
+        if self.resumed.0 > number { self.resumed.1 } else { 0 }
+    }
+
     /// Whether an earlier request was accepted after an attempt `began`, while hardly any other message was failing.
     fn has_accepted_beside(&self, began: u64) -> bool {
         self.accepted > began && self.ended_after(began) < FAILURES_FOR_OUTAGE
@@ -99,7 +108,9 @@ impl Evidence {
     }
 
     pub(crate) fn fail(&mut self, previous: Option<Failure>, blame: Blame, now: Instant) {
-        self.unexplained = self.others(previous) + usize::from(blame == Blame::None);
+        // Otherwise the retries of many bad messages would excuse each other.
+        let is_passed_over = previous.is_some_and(|last| last.was_blamed && self.has_overtaken(last.began));
+        self.unexplained = self.others(previous) + usize::from(blame == Blame::None && !is_passed_over);
         self.outage = match blame {
             Blame::None => Some((self.failing_since(now).unwrap_or(now), now)),
             _ => self.outage.filter(|_| self.unexplained > 0),

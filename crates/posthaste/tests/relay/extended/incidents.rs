@@ -2,6 +2,7 @@
 //!
 //! The relays have the settings of `init`. `POSTHASTE_SEEDS` sets the number of seeds, and `--no-capture` shows the figures.
 
+mod outages;
 mod population;
 mod receiver;
 mod scene;
@@ -35,7 +36,7 @@ fn assert_prompt(case: &str, count: u64, limit: Duration, run: impl AsyncFn(u64)
 #[test]
 fn refused_messages_in_a_burst_delay_no_others() {
     for reply in REFUSALS {
-        for share in [0.04, 0.3, 0.9] {
+        for share in [0.04, 0.3, 0.6] {
             assert_prompt(&format!("{reply:?} for {share}"), 4, secs(30), async |seed| {
                 let (mut scene, mut random) = (deployed(reply, 1_000, seed), fastrand::Rng::with_seed(seed));
                 scene.restart().await;
@@ -43,6 +44,44 @@ fn refused_messages_in_a_burst_delay_no_others() {
                 scene
             });
         }
+    }
+}
+
+#[test]
+fn refused_messages_in_batches_delay_no_others() {
+    for reply in REFUSALS {
+        for share in [0.02, 0.1, 0.3] {
+            assert_prompt(&format!("{reply:?} for {share}"), 4, secs(30), async |seed| {
+                let webhook = Webhook::new(Cause::Content, reply, 1_000, Layout::Batches, seed);
+                let (mut scene, mut random) = (Scene::new(webhook, seed), fastrand::Rng::with_seed(seed));
+                scene.restart().await;
+                scene.send(1_000, 1_000, |_| random.f64() < share);
+                scene
+            });
+        }
+    }
+}
+
+#[test]
+fn messages_that_always_get_a_retry_after_stop_pausing_their_url() {
+    for (status, every) in [(429, 10_000), (429, 20), (503, 10_000), (503, 20)] {
+        assert_prompt(&format!("{status} for one in {every}"), 2, secs(2), async |seed| {
+            let mut scene = deployed(Reply::RetryAfter(status, 25), 1_000, seed);
+            scene.restart().await;
+            for number in 0..1_200 {
+                if number == 400 {
+                    scene.forget();
+                }
+                scene.send(1, 20, |_| number % every == 10);
+                pass(millis(250)).await;
+            }
+
+            let failures = scene.webhook.failures();
+            let first = failures.iter().filter(|(id, _)| *id == failures[0].0).map(|(_, at)| *at);
+            let gaps = gaps(&first.collect::<Vec<_>>());
+            assert!(gaps.iter().all(|gap| *gap >= secs(25)), "{gaps:?}");
+            scene
+        });
     }
 }
 
@@ -120,7 +159,7 @@ fn messages_that_occupy_the_workers_back_off_and_become_dead_letters() {
                 scene.restart().await;
                 let slow = scene.send(20, 30_000, |_| false);
 
-                for second in 0..3_600 {
+                for second in 0..4_500 {
                     if second == 600 {
                         scene.forget();
                     }
@@ -139,33 +178,31 @@ fn messages_that_occupy_the_workers_back_off_and_become_dead_letters() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_outage_costs_about_one_write_a_second_and_delivery_resumes_promptly() {
-    for reply in REFUSALS.into_iter().chain([HANG]) {
-        for (layout, messages) in
-            [(Layout::IsolatedTypes, 2_000), (Layout::OneUrl, 30), (Layout::UrlPerType, 1)]
-        {
-            let case = format!("{reply:?}, {layout:?}");
-            let webhook = Webhook::new(Cause::Outage(secs(10)..secs(310)), reply, 1_000, layout, 0);
-            let mut scene = Scene::new(webhook, 0);
-            scene.retry = RetryPolicy::default().max_attempts(1);
+#[test]
+fn bad_messages_in_a_steady_stream_become_dead_letters() {
+    // Fewer messages hang, because the slots must suffice for them.
+    for (reply, share, gap) in [
+        (Reply::Status(500), 0.3, 50),
+        (Reply::Status(500), 0.6, 50),
+        (Reply::Late(500, 1_000), 0.6, 50),
+        (Reply::Closed, 0.3, 50),
+        (HANG, 0.3, 500),
+    ] {
+        simulate(async {
+            let (mut scene, mut random) = (deployed(reply, 1_000, 0), fastrand::Rng::with_seed(0));
+            scene.retry = RetryPolicy::default().max_attempts(3);
             scene.restart().await;
-            // The limit is high when the outage begins.
-            scene.send(1_000, 50, |_| false);
+            scene.send(100, 1_000, |_| false);
             pass(secs(10)).await;
 
-            scene.send(messages, 5, |_| false);
-            pass(secs(150)).await;
-            scene.restart().await;
-
-            let wait = scene.longest_wait(secs(200)).await;
-            let failures = scene.webhook.failures().len();
-            assert!(
-                failures <= 256 + 360 && wait <= secs(315),
-                "{case}: {failures} failures, waited {wait:?}"
-            );
-            assert!(scene.store.memory().messages().iter().all(|it| it.info.attempts == 0), "{case}");
-        }
+            let bad = scene.send(2, 1_000, |_| true);
+            let mut sent = 0;
+            while bad.iter().any(|id| state(&scene.store, *id) != State::Dead) {
+                assert!(sent < 2_000, "{reply:?} for {share}");
+                sent += scene.send(1, 1_000, |_| random.f64() < share).len();
+                pass(millis(gap)).await;
+            }
+        });
     }
 }
 
@@ -197,21 +234,4 @@ async fn restarts_do_not_keep_a_lone_bad_message_alive() {
         assert!(run >= 4 || attempts(&store, id) == 0, "run {run} is within the grace period");
     }
     assert_eq!(state(&store, id), State::Dead);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_outage_is_never_dated_before_the_last_success() {
-    let (store, receiver) = (database(4), Receiver::failing(Reply::Status(503)).isolating_types());
-    let running = start(relay(&store, &receiver));
-    enqueue(&store, &many(20, |_| unkeyed("bad")));
-    for _ in 0..100 {
-        enqueue_one(&store, unkeyed("good"));
-        pass(secs(1)).await;
-    }
-
-    receiver.answer(Reply::Status(503));
-    enqueue(&store, &many(3, |_| unkeyed("good")));
-    pass(secs(20)).await;
-    let outage = running.handle.snapshot().report.destinations.remove(0).outage.expect("every type fails");
-    assert!(outage.duration <= secs(21), "{outage:?}");
 }

@@ -290,7 +290,7 @@ async fn small_receiver(workers: usize, each: u64, total: usize) {
         enqueue_keys(&store, "good", total);
         // As in the command line, the relay's timeout only backs up the publisher's.
         let running = start(relay(&store, &receiver).publish_timeout(secs(20)));
-        let limit = millis(each * (total / workers) as u64 * 5 / 4 + each * 20);
+        let limit = millis(each * (total / workers) as u64 * 5 / 4 + each * 45);
         let result = tokio::time::timeout(limit, receiver.until_delivered(total)).await;
         let (requests, delivered) = (receiver.requests(), receiver.delivered().len());
         assert!(

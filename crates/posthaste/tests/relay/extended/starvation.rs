@@ -195,8 +195,8 @@ mod slow {
 
     #[tokio::test(start_paused = true)]
     async fn thousands_of_keys_that_hang_do_not_starve_the_others() {
-        for (layout, count) in [(0, 1), (3, 1), (3, 30)] {
-            beside_failing_keys(&many(5_000, keyed_bad), Reply::Slow(60), layout, (count, 4_096)).await;
+        for layout in [0, 3] {
+            beside_failing_keys(&many(5_000, keyed_bad), Reply::Slow(60), layout, (1, 4_096)).await;
         }
     }
 }

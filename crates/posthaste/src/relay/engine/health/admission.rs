@@ -2,6 +2,7 @@
 //!
 //! The [parent module](super) defines the terms.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::Instant;
 
@@ -19,7 +20,9 @@ use crate::relay::scope::Scope;
 
 /// After this many other starts, a doubtful record goes first, because it may have been repaired. Without one, a flood does.
 const STARTS_PER_TURN: usize = 3;
-/// This many of the latest records of a queue are searched for the one that has failed least often.
+/// The doubtful records take turns: the oldest, the least suspicious, and the newest.
+const DOUBTFUL_TURNS: usize = 3;
+/// This many of the latest records of a queue are searched for the most promising one, unless the queue is paced.
 const SEARCHED_RECORDS: usize = 64;
 
 /// Which records go first, in that order.
@@ -41,7 +44,7 @@ pub(super) struct Order {
     usual_starts: usize,
     /// Whether a request was refused since the latest success.
     pub(super) was_refused: bool,
-    random: fastrand::Rng,
+    doubtful_starts: usize,
     /// Whether it is the turn of a doubtful record, which has not started yet.
     pub(super) awaits_failing_slot: bool,
 }
@@ -54,7 +57,7 @@ impl Order {
             probes,
             usual_starts: STARTS_PER_TURN,
             was_refused: false,
-            random,
+            doubtful_starts: 0,
             awaits_failing_slot: false,
         }
     }
@@ -68,6 +71,7 @@ impl Order {
         let takes_turn =
             precedence == Precedence::Doubtful || (precedence == Precedence::Flood && self.is_turn());
         self.usual_starts = if takes_turn { 0 } else { self.usual_starts.saturating_add(1) };
+        self.doubtful_starts += usize::from(precedence == Precedence::Doubtful);
         self.awaits_failing_slot &= precedence != Precedence::Doubtful;
         self.probes.started(record.id, record.position);
         if !queue_key.is_repeat {
@@ -78,7 +82,7 @@ impl Order {
     }
 
     pub(super) fn accepted(&mut self, attempt: &Attempt) {
-        self.probes.accepted(attempt.record.id, attempt.record.position);
+        self.probes.accepted(attempt.record.position);
         // Retries that succeed need not wait for a turn. After a refusal, the worker that has become free shows whether they do.
         if std::mem::take(&mut self.was_refused) || attempt.queue_key.is_repeat {
             self.usual_starts = STARTS_PER_TURN;
@@ -121,18 +125,27 @@ impl Admission<'_> {
         queue_key.is_repeat || self.circuits.keeps_failing(queue_key.scope)
     }
 
-    pub(super) fn precedence(self, queue_key: QueueKey, order: &Order, buffer: &Buffer) -> Precedence {
+    /// The limit of a target with its own endpoint.
+    fn endpoint(&self, scope: Scope) -> Option<&Limit> {
+        self.load.target(scope).filter(|_| !self.has_one_endpoint)
+    }
+
+    /// Whether a target's backlog keeps the buffer full.
+    pub(super) fn fills_buffer(self, scope: Scope, order: &Order, buffer: &Buffer) -> bool {
         let quota = buffer.quota(self.dest);
         let is_flooding = |limit: &Limit| {
-            order.flood.is_of(queue_key.scope)
+            order.flood.is_of(scope)
                 || (order.flood.is_possible() && quota.is_crawling() && limit.in_flight() > 0)
         };
+        quota.is_slow() && self.endpoint(scope).is_some_and(is_flooding)
+    }
+
+    pub(super) fn precedence(self, queue_key: QueueKey, order: &Order, buffer: &Buffer) -> Precedence {
+        let holds_slots =
+            || order.flood.is_possible() && self.endpoint(queue_key.scope).is_some_and(Limit::holds_slots);
         if self.is_doubtful(queue_key) {
             Precedence::Doubtful
-        } else if quota.is_slow()
-            && !self.has_one_endpoint
-            && self.load.target(queue_key.scope).is_some_and(is_flooding)
-        {
+        } else if self.fills_buffer(queue_key.scope, order, buffer) || holds_slots() {
             Precedence::Flood
         } else {
             Precedence::Usual
@@ -148,6 +161,7 @@ impl Admission<'_> {
         let of_circuit = |circuit: &Circuit, least: Option<usize>| {
             let is_used_up = |least| circuit.retries.in_flight >= circuit.retries.share(least);
             match &circuit.breaker {
+                Some(breaker) if breaker.paces_retries() => breaker.permit(is_repeat, now),
                 _ if is_repeat && least.is_some_and(is_used_up) => Permit::Nothing,
                 Some(breaker) => breaker.permit(is_repeat, now),
                 None => Permit::Any,
@@ -170,12 +184,12 @@ impl Admission<'_> {
         precedence: Precedence,
         (order, buffer): (&Order, &'b Buffer),
         opening: Opening,
-    ) -> impl Iterator<Item = &'b VecDeque<MessageId>> {
+    ) -> impl Iterator<Item = (QueueKey, &'b VecDeque<MessageId>)> {
         let may_start = move |queue_key| {
             self.precedence(queue_key, order, buffer) == precedence
                 && self.permit(queue_key, opening) > Permit::Nothing
         };
-        buffer.held(self.dest).filter(move |(queue_key, _)| may_start(*queue_key)).map(|(_, ids)| ids)
+        buffer.held(self.dest).filter(move |(queue_key, _)| may_start(*queue_key))
     }
 
     /// The record to start next. Ready records that cannot go first are held.
@@ -194,7 +208,7 @@ impl Admission<'_> {
         let buffer = &*buffer;
         let oldest = |precedence, also: Option<MessageId>| {
             let fronts =
-                self.queues(precedence, (order, buffer), opening).filter_map(|ids| ids.front().copied());
+                self.queues(precedence, (order, buffer), opening).filter_map(|(_, ids)| ids.front().copied());
             fronts.chain(also).reduce(|first, second| buffer.earlier(first, second))
         };
         let usual = oldest(Precedence::Usual, ready);
@@ -207,10 +221,10 @@ impl Admission<'_> {
         let doubtful = if is_doubtful_next { oldest(Precedence::Doubtful, None) } else { None };
         order.awaits_failing_slot = doubtful.is_some();
 
-        // Half of the doubtful turns go to the record that is most likely to succeed.
         let next = match doubtful.filter(|_| failing.is_free(self.load.doubtful())) {
-            Some(_) if order.random.bool() => self.most_promising(order, buffer, opening),
-            other => other.or(healthy),
+            Some(oldest) if order.doubtful_starts.is_multiple_of(DOUBTFUL_TURNS) => Some(oldest),
+            Some(_) => self.most_promising(order, buffer, opening),
+            None => healthy,
         }?;
 
         let queue_key = buffer.waiting(next)?.queue_key;
@@ -237,13 +251,17 @@ impl Admission<'_> {
         }
     }
 
-    /// The doubtful record that has failed least often, and among those the newest.
+    /// The newest of the least suspicious doubtful records, or in every other turn the newest of all.
     fn most_promising(self, order: &Order, buffer: &Buffer, opening: Opening) -> Option<MessageId> {
+        let weighs_suspicion = order.doubtful_starts % DOUBTFUL_TURNS == 1;
         let queues = self.queues(Precedence::Doubtful, (order, buffer), opening);
-        let records = queues.flat_map(|ids| ids.iter().rev().take(SEARCHED_RECORDS));
-        let records = records.filter_map(|id| buffer.waiting(*id));
-        let best = records.min_by_key(|it| (self.judge.failures(it.record), std::cmp::Reverse(it.serial)));
-        best.map(|it| it.record.id)
+        let ranked = queues.flat_map(|(queue_key, ids)| {
+            let suspicion = self.judge.suspicion(queue_key.scope);
+            let searched = if self.circuits.is_paced(queue_key) { usize::MAX } else { SEARCHED_RECORDS };
+            let records = ids.iter().rev().take(searched).filter_map(|id| Some(buffer.waiting(*id)?.record));
+            records.map(move |it| (weighs_suspicion.then(|| suspicion(it)), Reverse(it.position), it.id))
+        });
+        ranked.min().map(|(.., id)| id)
     }
 
     /// An untried record that may start instead of one of the queue `next`. It is of a target with the fewest requests in flight.

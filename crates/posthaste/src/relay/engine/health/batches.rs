@@ -50,6 +50,11 @@ impl Batches {
         self.messages.get(&id).map_or(usize::MAX, |split| split.limit)
     }
 
+    /// Whether a message was in a failed batch, and has not failed alone.
+    pub(super) fn is_unexplained(&self, id: MessageId) -> bool {
+        !self.messages.is_empty() && self.messages.get(&id).is_some_and(|split| split.unexplained.is_some())
+    }
+
     pub(super) fn target_limit(&self, target: Scope) -> Capacity {
         match self.targets.get(&target) {
             Some([rows, bytes]) => Capacity { rows: rows.limit, bytes: bytes.limit },

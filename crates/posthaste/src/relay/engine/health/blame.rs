@@ -23,6 +23,8 @@ pub(super) struct FailedRequest<'a> {
     pub(super) attempt: &'a Attempt,
     pub(super) scope: Scope,
     pub(super) error: &'a PublishError,
+    /// Whether the requests that began around it went unanswered too, before the target recovered.
+    pub(super) met_silence: bool,
     /// The number of this event.
     pub(super) number: u64,
     pub(super) now: Instant,
@@ -32,13 +34,25 @@ pub(super) struct FailedRequest<'a> {
 struct History {
     scope: Scope,
     failures: u32,
+    /// The start of its first failed attempt, and its latest failure.
+    first: u64,
     latest: Failure,
-    /// Whether the latest failure was the first, and has used no attempt.
-    is_unpaid: bool,
+    /// Its first failures, as long as they have used no attempt and no outage explains them.
+    unpaid: u32,
     backoff: Duration,
     /// When it first failed at this relay, and for how long it had been retried by then.
     since: Instant,
     inherited: Duration,
+}
+
+/// Whether a failure can show that its message is at fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    /// An outage has ended during the attempt.
+    Excused,
+    /// It may be the start of an outage.
+    Untested,
+    Tested,
 }
 
 #[derive(Debug)]
@@ -66,6 +80,16 @@ impl Judge {
         self.messages.get(&record.id).map_or(stored, |history| history.failures)
     }
 
+    /// Ranks the records of a scope: by whether another message has succeeded since they began to fail, and then by their failures.
+    pub(super) fn suspicion(&self, scope: Scope) -> impl Fn(&Record) -> (bool, u32) {
+        let [_, target] = self.ledger.evidence(scope);
+        move |record| {
+            let is_passed_over =
+                self.messages.get(&record.id).is_some_and(|it| target.has_overtaken(it.first));
+            (is_passed_over, self.failures(record))
+        }
+    }
+
     pub(super) fn published(&mut self, id: MessageId) {
         // Only a message that had failed ends the period, because a target may accept some and never others.
         if let Some(history) = self.forget(id) {
@@ -90,9 +114,10 @@ impl Judge {
         History {
             scope,
             failures: self.failures(record),
+            first: attempt.start.number,
             // It precedes every event of this process.
             latest: Failure { began: 1, ended: 1, was_blamed: record.attempts > 0 },
-            is_unpaid: false,
+            unpaid: 0,
             backoff: Duration::ZERO,
             since: now,
             inherited: record.retried_for().filter(|_| !self.has_forgotten).unwrap_or_default(),
@@ -109,7 +134,7 @@ impl Judge {
         in_batch: Option<u64>,
         may_take_over: bool,
     ) -> (Facts, u32) {
-        let FailedRequest { attempt, scope, error, number, now } = request;
+        let FailedRequest { attempt, scope, error, number, now, .. } = request;
         let history = self.messages.get(&attempt.record.id).copied().unwrap_or_else(|| self.inherit(request));
         let own = (history.failures > 0).then_some(history.latest);
         let of_batch =
@@ -121,23 +146,21 @@ impl Judge {
         self.ledger.fail(scope, previous, blame, now);
 
         let [_, target] = evidence;
-        let is_alone =
-            target.others(previous) == 0 && target.ended_after(history.latest.ended) < FAILURES_FOR_OUTAGE;
-        // An outage that has ended during the attempt explains its failure.
-        let outlasted = target.ended_after(attempt.start.number);
-        let is_excused = outlasted >= if history.latest.was_blamed { FAILURES_FOR_OUTAGE } else { 1 };
+        let standing = standing(request, &history, previous, &evidence);
+        let is_alone = target.others(previous) == 0 && !follows_outage(&history, &target);
         let facts = Facts {
             blame,
-            is_own: blame > Blame::None && previous.is_some() && !is_excused,
+            is_own: blame > Blame::None && standing == Standing::Tested,
             is_passed_over: previous.is_some_and(|last| target.has_overtaken(last.began)),
             failures: history.failures,
             attempts: attempt.record.attempts,
-            owes_attempt: history.is_unpaid && is_alone,
+            owed: if is_alone { history.unpaid } else { 0 },
             is_overdue: self.is_overdue(request, &history, &target) && !may_take_over,
             backoff: history.backoff,
         };
         let has_followers = !attempt.followers.is_empty();
         let cost = if has_followers { 0 } else { facts.cost(error, !self.grace_period.is_zero()) };
+        let may_owe = standing == Standing::Untested && (history.failures == 0 || blame > Blame::None);
 
         if self.messages.len() >= MAX_MESSAGES {
             self.messages.clear();
@@ -147,8 +170,16 @@ impl Judge {
         let history = History {
             scope,
             failures: history.failures.saturating_add(1),
-            latest: Failure { began: attempt.start.number, ended: number, was_blamed: blame > Blame::None },
-            is_unpaid: history.failures == 0 && cost == 0 && !has_followers && may_count(error),
+            latest: Failure {
+                began: attempt.start.number,
+                ended: number,
+                was_blamed: blame > Blame::None && !request.met_silence,
+            },
+            unpaid: if may_owe && cost == 0 && !has_followers && may_count(error) {
+                facts.owed + 1
+            } else {
+                0
+            },
             backoff: facts.next_backoff(error),
             ..history
         };
@@ -195,5 +226,36 @@ impl Judge {
             _ if target.accepted_at().is_none() => outage.max(inherited) >= self.grace_period,
             _ => outage >= self.grace_period,
         }
+    }
+}
+
+/// Whether an outage has ended since a message's latest failure, which it may explain.
+fn follows_outage(history: &History, target: &Evidence) -> bool {
+    target.outage_after(history.latest.ended) >= FAILURES_FOR_OUTAGE
+}
+
+fn standing(
+    request: FailedRequest<'_>,
+    history: &History,
+    previous: Option<Failure>,
+    [whole, target]: &[Evidence; 2],
+) -> Standing {
+    let outlasted = target.outage_after(request.attempt.start.number);
+    let needed = if history.latest.was_blamed { FAILURES_FOR_OUTAGE } else { 1 };
+    // Late answers to earlier requests also arrive when an outage has just begun, so only later ones test a message.
+    let is_tested = |last: Failure| {
+        let is_overtaken = whole.has_overtaken(last.began);
+        if last.was_blamed {
+            is_overtaken || history.unpaid == 0 || target.ended_after(history.first) < FAILURES_FOR_OUTAGE
+        } else {
+            is_overtaken && !follows_outage(history, target)
+        }
+    };
+
+    match previous {
+        _ if request.met_silence => Standing::Excused,
+        Some(_) if outlasted >= needed => Standing::Excused,
+        Some(last) if is_tested(last) => Standing::Tested,
+        _ => Standing::Untested,
     }
 }

@@ -59,6 +59,7 @@ pub(super) struct Breaker {
     /// The failures that no message explains, and the time from the first of them to the latest.
     failures: usize,
     lasted: Duration,
+    /// Whether the latest of them was a timeout.
     has_timed_out: bool,
     /// The number of the event that declared the outage. Results of requests that began earlier change nothing.
     declared_at: Option<u64>,
@@ -167,6 +168,11 @@ impl Breaker {
         self.blocks >= if is_repeat { Blocks::Repeats } else { Blocks::All }
     }
 
+    /// Whether its pace replaces the share of retries. An older message that hangs must not delay the end of an outage.
+    pub(super) fn paces_retries(&self) -> bool {
+        self.blocks(true) && !self.has_timed_out && self.failures >= FAILURES_FOR_OUTAGE
+    }
+
     pub(super) fn permit(&self, is_repeat: bool, now: Instant) -> Permit {
         match self.blocks(is_repeat) {
             true if now < self.probe_at => Permit::Nothing,
@@ -210,7 +216,7 @@ impl Breaker {
         }
         self.failures = self.failures.saturating_add(1);
         self.lasted = now - self.since;
-        self.has_timed_out |= error.cause() == FailureCause::Timeout;
+        self.has_timed_out = error.cause() == FailureCause::Timeout;
 
         error.reason().clone_into(&mut self.reason);
         self.class = error.class();

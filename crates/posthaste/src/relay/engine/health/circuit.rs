@@ -1,6 +1,9 @@
 //! The health of a destination as a whole, or of one target.
 
+use std::time::{Duration, Instant};
+
 use super::breaker::Breaker;
+use super::decision::MAX_BACKOFF;
 use crate::relay::group::RetryScore;
 
 #[derive(Debug, Default)]
@@ -26,6 +29,8 @@ pub(super) struct Retries {
     /// The slots that successes have earned.
     earned: usize,
     pub(super) score: RetryScore,
+    /// Until when a retry-after is taken to concern only its message.
+    delayed_singly_until: Option<Instant>,
 }
 
 impl Retries {
@@ -39,10 +44,19 @@ impl Retries {
         self.score.accepted();
     }
 
-    pub(super) fn failed(&mut self, is_passed_over: bool) {
+    /// `delay` is what the target has asked for.
+    pub(super) fn failed(&mut self, is_passed_over: bool, delay: Option<Duration>, now: Instant) {
         self.earned /= 2;
         if is_passed_over {
             self.score.passed_over();
+            // The message returns within this time, and renews the evidence.
+            let until = delay.map(|delay| now + delay.max(MAX_BACKOFF) * 2);
+            self.delayed_singly_until = self.delayed_singly_until.max(until);
         }
+    }
+
+    /// Whether the target keeps asking single messages to wait while it accepts the others.
+    pub(super) fn are_delayed_singly(&self, now: Instant) -> bool {
+        !self.score.may_be_busy() && Some(now) < self.delayed_singly_until
     }
 }

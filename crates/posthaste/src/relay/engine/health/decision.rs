@@ -10,7 +10,7 @@ use crate::retry::RetryPolicy;
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// The first and the longest backoff of a message whose failures use no attempts.
 const FIRST_BACKOFF: Duration = Duration::from_millis(200);
-const MAX_BACKOFF: Duration = Duration::from_mins(1);
+pub(super) const MAX_BACKOFF: Duration = Duration::from_mins(1);
 /// A request that times out may occupy a worker for long, so its backoff begins this many doublings later.
 const TIMEOUT_DOUBLINGS: u32 = 3;
 /// A drain waits for a message that the target refuses alone until it has failed this often.
@@ -30,7 +30,6 @@ pub(crate) enum Verdict {
 
 /// What is known about a message that has failed.
 #[derive(Debug, Clone, Copy)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Facts {
     pub(super) blame: Blame,
     /// It is blamed, and has failed before. A first failure may be the start of an outage.
@@ -40,8 +39,8 @@ pub(super) struct Facts {
     /// The number of its earlier failures, and of its attempts.
     pub(super) failures: u32,
     pub(super) attempts: u32,
-    /// Its first failure has turned out to be its own.
-    pub(super) owes_attempt: bool,
+    /// Its first failures, which count too if this one is its own.
+    pub(super) owed: u32,
     /// Whether the grace period that applies to the failure is over.
     pub(super) is_overdue: bool,
     /// The bound of its previous backoff.
@@ -92,7 +91,7 @@ impl Facts {
             is_passed_over: false,
             failures: 0,
             attempts,
-            owes_attempt: false,
+            owed: 0,
             is_overdue: false,
             backoff: Duration::ZERO,
         };
@@ -104,9 +103,7 @@ impl Facts {
         match error.cause() {
             _ if !may_count(error) => 0,
             FailureCause::Unroutable(_) if has_grace => self.is_overdue.into(),
-            _ if self.is_own && error.scope() == Some(FailureScope::Unknown) => {
-                1 + u32::from(self.owes_attempt)
-            }
+            _ if self.is_own && error.scope() == Some(FailureScope::Unknown) => 1 + self.owed,
             _ => (error.class() == FailureClass::Failed && self.is_overdue).into(),
         }
     }
@@ -132,7 +129,8 @@ impl Facts {
         random: &mut fastrand::Rng,
     ) -> Verdict {
         let next = self.attempts.saturating_add(1);
-        let cost = if retry.is_exhausted(next) { cost.min(1) } else { cost };
+        let cost =
+            (1..cost).find(|part| retry.is_exhausted(self.attempts.saturating_add(*part))).unwrap_or(cost);
         let attempts = self.attempts.saturating_add(cost);
         let is_error = error.class() == FailureClass::Failed;
 

@@ -15,11 +15,21 @@ use crate::relay::scope::Scope;
 /// Targets that are not in use are dropped once there are this many.
 const MIN_KEPT: usize = 4_096;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Single,
+    /// One bad message suffices to fail it, so its refusal does not show that the receiver is busy.
+    Batch,
+    /// A single record of a failed batch. Its success does not show that either.
+    PartOfBatch,
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Request {
     ticket: Ticket,
     start: Start,
     queue_key: QueueKey,
+    kind: Kind,
     /// Whether its target kept failing when it started, and whether the destination was slow.
     is_failing: bool,
     is_slow: bool,
@@ -95,13 +105,19 @@ impl Load {
         }
     }
 
-    /// `share` is this process's part of the destination's load.
-    pub(super) fn started(&mut self, attempt: &Attempt, circuits: &mut Circuits, share: f64) {
+    /// `is_split`: its first record has only failed in a batch. `share` is this process's part of the destination's load.
+    pub(super) fn started(&mut self, attempt: &Attempt, is_split: bool, circuits: &mut Circuits, share: f64) {
         let Attempt { ticket, start, queue_key, .. } = *attempt;
         let QueueKey { scope, is_repeat } = queue_key;
         let is_slow = is_repeat && self.whole.lock().is_slow();
+        let kind = match (attempt.followers.is_empty(), is_split) {
+            (false, _) => Kind::Batch,
+            (true, true) => Kind::PartOfBatch,
+            (true, false) => Kind::Single,
+        };
+        let is_first_attempt = !(is_repeat || (is_split && kind == Kind::Batch));
         let request =
-            Request { ticket, start, queue_key, is_failing: circuits.keeps_failing(scope), is_slow };
+            Request { ticket, start, queue_key, kind, is_failing: circuits.keeps_failing(scope), is_slow };
         self.requests.insert(start.number, request);
         self.doubtful += usize::from(is_repeat || request.is_failing);
         request.retried_at().for_each(|scope| circuits.entry(scope).retries.in_flight += 1);
@@ -116,9 +132,9 @@ impl Load {
             whole.add_endpoint();
         }
         let [of_whole, role] = roles(own, whole.in_flight() + 1, share);
-        whole.started(start, !is_repeat && !is_paced, of_whole);
+        whole.started(start, is_first_attempt && !is_paced, of_whole);
         drop(whole);
-        target.into_iter().for_each(|limit| limit.started(start, !is_repeat, role));
+        target.into_iter().for_each(|limit| limit.started(start, is_first_attempt, role));
 
         if self.targets.len() >= self.prune_at {
             self.targets.retain(|scope, limit| limit.in_flight() > 0 || circuits.breaker(*scope).is_some());
@@ -141,10 +157,15 @@ impl Load {
         request.retried_at().for_each(|scope| circuits.entry(scope).retries.in_flight -= 1);
 
         let end = |scope: Scope, limit: &mut Limit, circuits: &mut Circuits| {
-            if is_repeat && ending == Ending::Accepted {
+            if is_repeat && request.kind == Kind::Single && ending == Ending::Accepted {
                 circuits.entry(scope).retries.accepted(limit.size());
             }
             let score = circuits.get(scope).map_or_default(|it| it.retries.score);
+            let score = if request.kind == Kind::Batch && ending == Ending::Refused {
+                score.doubted()
+            } else {
+                score
+            };
             let is_ignored = self.has_handlers && !scope.is_target() && ending != Ending::Accepted;
             limit.ended(start, if is_ignored { Ending::Other } else { ending }, score, now)
         };

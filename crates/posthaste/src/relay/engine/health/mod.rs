@@ -160,9 +160,11 @@ impl HealthTracker {
         self.circuits.get(scope).is_some_and(|circuit| circuit.has_swept_rows)
     }
 
-    /// Whether a queue goes first as usual, and is limited only by the latency of its target.
+    /// Whether a queue is healthy, and is limited only by the latency of its target.
     pub(super) fn follows_latency(&self, queue_key: QueueKey, buffer: &Buffer, now: Instant) -> bool {
-        self.admission().precedence(queue_key, &self.order, buffer) == Precedence::Usual
+        let admission = self.admission();
+        !admission.is_doubtful(queue_key)
+            && !admission.fills_buffer(queue_key.scope, &self.order, buffer)
             && self.load.is(queue_key.scope, |limit| limit.follows_latency(now))
     }
 
@@ -223,7 +225,8 @@ impl HealthTracker {
     ) {
         let precedence = self.admission().precedence(attempt.queue_key, &self.order, buffer);
         self.order.started(attempt, precedence, buffer);
-        self.load.started(attempt, &mut self.circuits, share);
+        let is_split = self.batches.is_unexplained(attempt.record.id);
+        self.load.started(attempt, is_split, &mut self.circuits, share);
         if precedence == Precedence::Doubtful {
             failing.update(self.load.doubtful(), false);
         }
@@ -309,7 +312,10 @@ impl HealthTracker {
         (now, random): (Instant, &mut fastrand::Rng),
     ) -> Verdict {
         let number = self.ledger.next_event();
-        let request = FailedRequest { attempt, scope: Scope::of(name), error, number, now };
+        let scope = Scope::of(name);
+        let met_silence = error.cause() == FailureCause::Timeout
+            && self.load.is(scope, |limit| limit.met_silence(attempt.start));
+        let request = FailedRequest { attempt, scope, error, met_silence, number, now };
         let in_batch = self.split_batch(request);
 
         let (facts, cost) = if needs_evidence(error) {
@@ -347,7 +353,8 @@ impl HealthTracker {
         self.order.was_refused |= ending == Ending::Refused;
         if attempt.queue_key.is_repeat {
             for scope in attempt.queue_key.scope.and_destination() {
-                self.circuits.entry(scope).retries.failed(is_passed_over && is_refusal(error));
+                let retries = &mut self.circuits.entry(scope).retries;
+                retries.failed(is_passed_over && is_refusal(error), requested_delay(error), now);
             }
         }
         self.load.ended(attempt.start, ending, &mut self.circuits, now)
@@ -362,7 +369,7 @@ impl HealthTracker {
         name: &str,
         random: &mut fastrand::Rng,
     ) {
-        let FailedRequest { attempt, scope, error, number, now } = request;
+        let FailedRequest { attempt, scope, error, number, now, .. } = request;
         let began = attempt.start.number;
         let trip = |basis| Trip { error, basis, began, number, now };
         let endpoint = if self.config().has_one_endpoint { Scope::Destination } else { scope };
@@ -373,7 +380,9 @@ impl HealthTracker {
         if is_unreachable(error) {
             return self.circuits.trip(Scope::Destination, trip(Basis::Declared), name, random);
         }
-        let speaks_for_all = error.scope() == Some(FailureScope::Target) || paces_target || paces_whole;
+        let delays_singly = self.circuits.get(scope).is_some_and(|it| it.retries.are_delayed_singly(now));
+        let speaks_for_all =
+            (error.scope() == Some(FailureScope::Target) && !delays_singly) || paces_target || paces_whole;
         if needs_evidence(error)
             && requested_delay(error).is_some()
             && speaks_for_all

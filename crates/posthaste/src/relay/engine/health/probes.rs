@@ -8,7 +8,7 @@ use crate::record::Position;
 
 /// The golden ratio's part of the range. Steps of this size leave no large part of the records untested.
 const STEP: u16 = 40_503;
-/// This many probes after a successful one are its neighbours.
+/// This many probes after a success are its neighbours.
 const NEIGHBOURS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -20,8 +20,7 @@ pub(super) struct Probes {
     /// The newest record of any probe, and whether the latest probe was that one and has not succeeded.
     newest: Option<Position>,
     has_tried_newest: bool,
-    /// The latest probes, and the latest that has succeeded with the number of its neighbours that are left to try.
-    recent: [Option<MessageId>; 4],
+    /// The latest record that has succeeded, and the number of its neighbours that are left to try.
     accepted: Option<(Position, u32)>,
 }
 
@@ -49,8 +48,6 @@ impl Probes {
         let Some((_, is_newest)) = self.chosen.take().filter(|(chosen, _)| *chosen == id) else { return };
         self.newest = self.newest.max(Some(position));
         self.has_tried_newest = is_newest;
-        self.recent.rotate_right(1);
-        self.recent[0] = Some(id);
 
         match &mut self.accepted {
             _ if is_newest => {}
@@ -59,10 +56,8 @@ impl Probes {
         }
     }
 
-    pub(super) fn accepted(&mut self, id: MessageId, position: Position) {
-        if self.recent.contains(&Some(id)) {
-            self.accepted = Some((position, NEIGHBOURS));
-            self.has_tried_newest = false;
-        }
+    pub(super) fn accepted(&mut self, position: Position) {
+        self.accepted = Some((position, NEIGHBOURS));
+        self.has_tried_newest = false;
     }
 }

@@ -86,8 +86,13 @@ impl RetryScore {
         self.0 -= 1;
     }
 
+    /// The score if at least one message is bad.
+    pub(crate) fn doubted(self) -> Self {
+        Self(self.0.min(-1))
+    }
+
     /// Whether the refusals may come from the load.
-    fn may_be_busy(self) -> bool {
+    pub(crate) fn may_be_busy(self) -> bool {
         self.0 >= 0
     }
 
@@ -131,6 +136,8 @@ pub(crate) struct Limit {
     load: BTreeMap<u64, Queued>,
     /// The other requests in flight. Later ones have overtaken them, so they are slow or lost, but in no queue.
     stragglers: usize,
+    /// Those of them that began during a silence.
+    unanswered: BTreeSet<u64>,
     /// The number of first attempts, and those that were refused since a later one was accepted.
     turns: u64,
     refused: BTreeSet<u64>,
@@ -160,6 +167,7 @@ impl Limit {
             window: Window::new(initial, bounds.max),
             load: BTreeMap::new(),
             stragglers: 0,
+            unanswered: BTreeSet::new(),
             turns: 0,
             refused: BTreeSet::new(),
             latest: 0,
@@ -220,6 +228,16 @@ impl Limit {
         self.bounds.timeout.is_some_and(|timeout| self.latency > timeout / 4)
     }
 
+    /// Whether it has requests in flight, and even its fastest recent ones took long.
+    pub(crate) fn holds_slots(&self) -> bool {
+        self.in_flight() > 0 && self.fastest >= PATIENCE
+    }
+
+    /// Whether a request in flight began while several others went unanswered, and none was accepted.
+    pub(crate) fn met_silence(&self, start: Start) -> bool {
+        self.unanswered.contains(&start.number)
+    }
+
     /// The slots for retries that keep failing.
     pub(crate) fn retry_share(&self) -> usize {
         if self.is_slow() { 1 } else { (self.size() / RETRY_DIVISOR).max(1) }
@@ -271,6 +289,7 @@ impl Limit {
     pub(crate) fn ended(&mut self, start: Start, ending: Ending, retries: RetryScore, now: Instant) -> bool {
         let queued = self.load.remove(&start.number);
         self.stragglers -= usize::from(queued.is_none());
+        self.unanswered.remove(&start.number);
         self.timeouts += usize::from(ending == Ending::TimedOut);
 
         match (ending, queued.and_then(|it| it.turn)) {
@@ -297,6 +316,7 @@ impl Limit {
         self.fastest = latency.min(follow(self.fastest));
         self.latency = follow(self.latency);
         self.slowest = latency.max(self.slowest * (SLOWEST_MEMORY - 1) / SLOWEST_MEMORY);
+        self.note_silence(start, now);
         self.newest_accepted = self.newest_accepted.max(start.number);
         self.queued_timeouts = 0;
         self.await_response(now);
@@ -311,6 +331,15 @@ impl Limit {
             self.timeouts = 0;
         } else if self.stragglers > 0 {
             self.probe_at = Some(now);
+        }
+    }
+
+    /// Remembers the requests since the previous success, if several first attempts among them are overdue.
+    fn note_silence(&mut self, accepted: Start, now: Instant) {
+        let between = self.load.range(self.newest_accepted.min(accepted.number)..accepted.number);
+        let overdue = between.clone().take_while(|(_, it)| now - it.at >= PATIENCE);
+        if overdue.filter(|(_, it)| it.turn.is_some()).count() >= SEVERAL_TIMEOUTS {
+            self.unanswered.extend(between.map(|(number, _)| *number));
         }
     }
 
@@ -350,7 +379,10 @@ impl Limit {
         let run = earlier.take_while(is_adjacent).count() + later.take_while(is_adjacent).count();
 
         let is_overloaded = run >= retries.needed_run();
-        if is_overloaded {
+        if is_overloaded && self.has_endpoints && self.load.is_empty() {
+            // Each endpoint is paced by itself, and the next ones may be healthy.
+            self.recover();
+        } else if is_overloaded {
             self.window.refused(self.load.len(), retries.may_be_busy());
         }
         is_overloaded

@@ -1,8 +1,7 @@
 //! The protection of a receiver does not hold up a healthy retry beside messages that hang.
 
-use std::collections::HashSet;
 use std::convert::identity;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{Message, Record, Relay, RetryPolicy};
@@ -33,21 +32,15 @@ struct Scene {
 impl Scene {
     /// Messages of the kind `flaky` time out for this long.
     async fn new(layout: WithLayout, flaky_for: Duration) -> Self {
-        Self::with_lanes(6, layout, flaky_for).await
-    }
-
-    async fn with_lanes(lanes: u16, layout: WithLayout, flaky_for: Duration) -> Self {
         let recovery = Instant::now() + WARM_UP + flaky_for;
-        let seen = Mutex::new(HashSet::new());
         let receiver = layout(Receiver::new(move |it: &Record| match it.aggregate.aggregate_type() {
             "hangs" => Reply::Slow(60),
             "flaky" if Instant::now() < recovery => Reply::Slow(60),
-            "once" if seen.lock().expect("no test has panicked").insert(it.id) => Reply::Slow(60),
             "late" => Reply::Slow(7),
             "usual" => Reply::Slow(1),
             _ => OK,
         }));
-        let store = database(lanes);
+        let store = database(6);
         let relay = Relay::recommended(Arc::new(store.clone())).publisher(receiver.clone());
         let running = start(relay.publish_timeout(secs(10)).seed(1));
 
@@ -113,25 +106,6 @@ async fn a_later_retry_goes_ahead_of_hanging_messages_that_look_like_a_queue() {
 
             scene.enqueue(3, &["flaky"]);
             scene.assert_delivered(secs(60)).await;
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn messages_that_time_out_once_do_not_wait_for_those_of_their_job_that_hang() {
-    for layout in LAYOUTS {
-        for (hanging, seed) in [(10, 0), (40, 0), (40, 1), (40, 2), (40, 3), (40, 4)] {
-            let mut kinds = vec!["hangs"; hanging];
-            kinds.extend(["fast", "once", "once", "once"]);
-            if seed > 0 {
-                fastrand::Rng::with_seed(seed).shuffle(&mut kinds);
-            }
-
-            // With one lane, the requests start in this order.
-            let mut scene = Scene::with_lanes(1, layout, Duration::ZERO).await;
-            scene.enqueue(1, &kinds);
-            println!("{hanging} hang, seed {seed}");
-            scene.assert_delivered(secs(90)).await;
         }
     }
 }

@@ -158,18 +158,29 @@ async fn a_slow_tenant_keeps_its_rate_beside_backlogs_under_a_rate_limit() {
     assert_eq!((servers["slow"].delivered(), servers["fast"].delivered()), (120, 120));
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_backlogs_of_tenants_that_answer_slowly_do_not_delay_the_others() {
+#[test]
+fn the_backlogs_of_tenants_that_answer_slowly_do_not_delay_the_others() {
+    for is_interleaved in [true, false] {
+        simulate(assert_others_are_prompt(10, 600, 8_000, is_interleaved));
+    }
+    simulate(assert_others_are_prompt(1, 10_000, 2_000, false));
+}
+
+/// Gives some of 200 tenants a backlog of this many messages each, which take `cost` milliseconds.
+async fn assert_others_are_prompt(slow_tenants: usize, backlog: usize, cost: u64, is_interleaved: bool) {
     let names: Vec<_> = (0..200).map(|tenant| format!("tenant{tenant}")).collect();
     let servers = servers(&names.iter().map(|name| (name.as_str(), 300)).collect::<Vec<_>>());
-    let store = database(4);
-    enqueue(&store, &many(6_000, |key| event(&names[key % 10], key, 8_000)));
+    let store = database(1);
     let tenants = Tenants { servers: servers.clone(), latency_limit: Some(secs(10)) };
     let relay = Relay::recommended(Arc::new(store.clone())).publisher(tenants);
     let _relay = start(relay.publish_timeout(secs(20)).seed(0));
 
     let mut sent = Vec::new();
-    for key in 0..3_000 {
+    for key in 0..4_000 {
+        if key == 100 {
+            let tenant = |key| if is_interleaved { key % slow_tenants } else { key / backlog };
+            enqueue(&store, &many(slow_tenants * backlog, |key| event(&names[tenant(key)], key, cost)));
+        }
         let name = &names[10 + key % 190];
         sent.push((name, enqueue_one(&store, event(name, 10_000 + key, 50)), Instant::now()));
         pass(millis(50)).await;

@@ -5,7 +5,10 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use posthaste::{MessageId, PublishError, Publisher, PublisherLimits, Record, async_trait};
+use posthaste::{
+    BatchKeys, BatchOutcome, Batching, MessageId, PublishError, Publisher, PublisherLimits, Record,
+    async_trait,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{Reply, millis, secs};
@@ -35,6 +38,8 @@ pub(super) enum Layout {
     IsolatedTypes,
     OneUrl,
     UrlPerType,
+    /// One URL that takes up to 50 messages in a request, which fails if any of them does.
+    Batches,
 }
 
 struct State {
@@ -43,6 +48,8 @@ struct State {
     workers: Vec<Instant>,
     /// The unused part of the quota, and when it was computed.
     tokens: (f64, Instant),
+    /// What every request gets, while the receiver is switched off.
+    outage: Option<Reply>,
     failures: Vec<(MessageId, Instant)>,
     delivered: HashMap<MessageId, Instant>,
 }
@@ -63,6 +70,7 @@ impl Webhook {
             random: fastrand::Rng::with_seed(seed),
             workers: vec![began; workers],
             tokens: (f64::MAX, began),
+            outage: None,
             failures: Vec::new(),
             delivered: HashMap::new(),
         };
@@ -71,6 +79,13 @@ impl Webhook {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no test has panicked")
+    }
+
+    /// Gives every request a reply for some time.
+    pub(super) async fn fail_for(&self, reply: Reply, duration: Duration) {
+        self.state().outage = Some(reply);
+        sleep(duration).await;
+        self.state().outage = None;
     }
 
     /// The requests that have failed, with their starts.
@@ -97,23 +112,28 @@ impl Webhook {
         }
     }
 
-    /// When a request is answered, and whether it fails.
-    fn receive(&self, record: &Record) -> (Duration, bool) {
+    /// When a request is answered, and the reply if it fails.
+    fn receive(&self, record: &Record) -> (Duration, Option<Reply>) {
         let (state, now) = (&mut *self.state(), Instant::now());
-        if self.refuses(record, state, now) {
+        if let Some(reply) = state.outage.or_else(|| self.refuses(record, state, now).then_some(self.reply)) {
             state.failures.push((record.id, now));
-            return (if self.reply == HANG { secs(60) } else { millis(5) }, true);
+            let delay = match reply {
+                Reply::Slow(seconds) => secs(seconds),
+                Reply::Late(_, delay) => millis(delay),
+                _ => millis(5),
+            };
+            return (delay, Some(reply));
         }
 
         let cost = millis(record.headers["cost"].parse().expect("a number"));
         let work = cost.mul_f64(0.7 + state.random.f64() * 0.6);
         if matches!(self.cause, Cause::Quota(_)) {
-            return (work, false);
+            return (work, None);
         }
 
         let free_at = state.workers.iter_mut().min().expect("there is a worker");
         *free_at = now.max(*free_at) + work;
-        (*free_at - now, false)
+        (*free_at - now, None)
     }
 }
 
@@ -124,13 +144,26 @@ impl Publisher for Webhook {
         let transit = millis(self.state().random.u64(..3));
         sleep(transit).await;
 
-        let (delay, fails) = self.receive(&record);
+        let (delay, failure) = self.receive(&record);
         timeout(TIMEOUT, sleep(delay)).await.map_err(|_| self.timeout_error())?;
-        if fails {
-            return Err(self.reply.error());
+        if let Some(reply) = failure {
+            return Err(reply.error());
         }
         self.state().delivered.entry(record.id).or_insert_with(Instant::now);
         Ok(())
+    }
+
+    fn batching(&self) -> Option<Batching> {
+        (self.layout == Layout::Batches).then(|| Batching::new(50, BatchKeys::Runs))
+    }
+
+    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        let worst = records.iter().find(|record| record.headers.contains_key("bad")).unwrap_or(&records[0]);
+        if let Err(error) = self.publish(worst.clone()).await {
+            return BatchOutcome::Failed(error);
+        }
+        self.state().delivered.extend(records.iter().map(|record| (record.id, Instant::now())));
+        BatchOutcome::Accepted
     }
 
     fn timeout_error(&self) -> PublishError {
@@ -138,7 +171,7 @@ impl Publisher for Webhook {
     }
 
     fn target(&self, record: &Record) -> Option<String> {
-        (self.layout != Layout::OneUrl).then(|| record.event_type.clone())
+        matches!(self.layout, Layout::IsolatedTypes | Layout::UrlPerType).then(|| record.event_type.clone())
     }
 
     fn posthaste_limits(&self) -> Result<PublisherLimits, posthaste::Error> {
