@@ -24,6 +24,8 @@ const STARTS_PER_TURN: usize = 3;
 const DOUBTFUL_TURNS: usize = 3;
 /// This many of the latest records of a queue are searched for the most promising one, unless the queue is paced.
 const SEARCHED_RECORDS: usize = 64;
+/// With more queues, that search would cost too much.
+const SEARCHED_QUEUES: usize = 256;
 
 /// Which records go first, in that order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -178,18 +180,35 @@ impl Admission<'_> {
         of_whole.min(of_target).min(self.load.permit(scope, now))
     }
 
-    /// The held queues of one precedence that may start a record.
-    fn queues<'b>(
+    /// The held queues that may start a record.
+    fn queues(
         self,
-        precedence: Precedence,
-        (order, buffer): (&Order, &'b Buffer),
+        buffer: &Buffer,
         opening: Opening,
-    ) -> impl Iterator<Item = (QueueKey, &'b VecDeque<MessageId>)> {
-        let may_start = move |queue_key| {
-            self.precedence(queue_key, order, buffer) == precedence
-                && self.permit(queue_key, opening) > Permit::Nothing
-        };
-        buffer.held(self.dest).filter(move |(queue_key, _)| may_start(*queue_key))
+    ) -> impl Iterator<Item = (QueueKey, &VecDeque<MessageId>)> {
+        buffer
+            .held(self.dest)
+            .filter(move |(queue_key, _)| self.permit(*queue_key, opening) > Permit::Nothing)
+    }
+
+    /// The oldest record of each precedence that may start. `ready` is a usual one.
+    fn oldest(
+        self,
+        ready: Option<MessageId>,
+        order: &Order,
+        buffer: &Buffer,
+        opening: Opening,
+    ) -> [Option<MessageId>; 3] {
+        let mut oldest = [ready, None, None];
+        for (queue_key, ids) in self.queues(buffer, opening) {
+            let known = &mut oldest[self.precedence(queue_key, order, buffer) as usize];
+            *known = known
+                .iter()
+                .chain(ids.front())
+                .copied()
+                .reduce(|first, second| buffer.earlier(first, second));
+        }
+        oldest
     }
 
     /// The record to start next. Ready records that cannot go first are held.
@@ -206,23 +225,16 @@ impl Admission<'_> {
         }
 
         let buffer = &*buffer;
-        let oldest = |precedence, also: Option<MessageId>| {
-            let fronts =
-                self.queues(precedence, (order, buffer), opening).filter_map(|(_, ids)| ids.front().copied());
-            fronts.chain(also).reduce(|first, second| buffer.earlier(first, second))
-        };
-        let usual = oldest(Precedence::Usual, ready);
-        let is_turn = order.is_turn();
-        let healthy =
-            if is_turn || usual.is_none() { oldest(Precedence::Flood, None).or(usual) } else { usual };
-
+        let [usual, flood, doubtful] = self.oldest(ready, order, buffer, opening);
+        let healthy = if order.is_turn() { flood.or(usual) } else { usual.or(flood) };
         let has_share = self.load.doubtful() < self.circuits.whole.retries.share(opening.retry_share);
-        let is_doubtful_next = healthy.is_none() || (is_turn && has_share);
-        let doubtful = if is_doubtful_next { oldest(Precedence::Doubtful, None) } else { None };
+        let doubtful = doubtful.filter(|_| healthy.is_none() || (order.is_turn() && has_share));
         order.awaits_failing_slot = doubtful.is_some();
 
+        let takes_oldest = order.doubtful_starts.is_multiple_of(DOUBTFUL_TURNS)
+            || buffer.held(self.dest).len() > SEARCHED_QUEUES;
         let next = match doubtful.filter(|_| failing.is_free(self.load.doubtful())) {
-            Some(oldest) if order.doubtful_starts.is_multiple_of(DOUBTFUL_TURNS) => Some(oldest),
+            Some(oldest) if takes_oldest => Some(oldest),
             Some(_) => self.most_promising(order, buffer, opening),
             None => healthy,
         }?;
@@ -254,7 +266,7 @@ impl Admission<'_> {
     /// The newest of the least suspicious doubtful records, or in every other turn the newest of all.
     fn most_promising(self, order: &Order, buffer: &Buffer, opening: Opening) -> Option<MessageId> {
         let weighs_suspicion = order.doubtful_starts % DOUBTFUL_TURNS == 1;
-        let queues = self.queues(Precedence::Doubtful, (order, buffer), opening);
+        let queues = self.queues(buffer, opening).filter(|(queue_key, _)| self.is_doubtful(*queue_key));
         let ranked = queues.flat_map(|(queue_key, ids)| {
             let suspicion = self.judge.suspicion(queue_key.scope);
             let searched = if self.circuits.is_paced(queue_key) { usize::MAX } else { SEARCHED_RECORDS };
