@@ -110,6 +110,22 @@ fn a_broken_server_among_several_does_not_slow_a_burst() {
 }
 
 #[test]
+fn a_fast_receiver_that_sheds_load_is_not_flooded() {
+    for seed in seeds(8) {
+        simulate(async {
+            let webhook = Webhook::new(Cause::Shedding, Reply::Status(503), 8, Layout::IsolatedTypes, seed);
+            let mut scene = Scene::new(webhook, seed);
+            scene.send(1_000, 50, |_| false);
+            scene.restart().await;
+
+            let wait = scene.longest_wait(secs(30)).await;
+            let refusals = scene.webhook.failures().len();
+            assert!(wait <= secs(30) && refusals <= 1_100, "seed {seed}: {wait:?}, {refusals} refusals");
+        });
+    }
+}
+
+#[test]
 fn healthy_messages_between_failing_ones_are_found() {
     for reply in [HANG, Reply::Status(502)] {
         for cost in [5, 1_000] {

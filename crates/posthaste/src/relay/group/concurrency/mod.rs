@@ -23,8 +23,9 @@ const RUN: usize = 5;
 /// Each bad message makes the run this much longer, up to a bound.
 const RUN_PER_BAD_MESSAGE: usize = 4;
 const MAX_RUN: usize = 256;
-/// A retry that succeeds outweighs two that are refused, and the successes together outweigh this many.
-const MAX_SCORE: isize = 16;
+/// A retry that succeeds outweighs this many that are refused, and the successes together outweigh no more than a bound.
+const SCORE_PER_SUCCESS: isize = 8;
+const MAX_SCORE: isize = 32;
 /// Retries that keep failing get this part of the limit.
 const RETRY_DIVISOR: usize = 4;
 /// Fewer timeouts in a row can be those of single messages.
@@ -78,7 +79,7 @@ pub(crate) struct RetryScore(isize);
 
 impl RetryScore {
     pub(crate) fn accepted(&mut self) {
-        self.0 = MAX_SCORE.min(self.0.max(0) + 2);
+        self.0 = MAX_SCORE.min(self.0.max(0) + SCORE_PER_SUCCESS);
     }
 
     /// Records a retry that was refused although other messages were accepted.
