@@ -12,7 +12,7 @@ use crate::connection::{Params, Purpose};
 use crate::table::sql::dollar_quote;
 use crate::table::{Table, statements};
 
-statements! { last_issued, sequence_lag, sequence_history, sequence_hold, renumber }
+statements! { last_issued, sequence_lag, sequence_history, sequence_version, sequence_hold, renumber }
 
 const OPERATION: &str = "checking the sequence";
 
@@ -78,10 +78,12 @@ impl Sequence {
 
     /// Fails while the numbers may not be in the order of the messages.
     pub(crate) async fn require_order(&self) -> Result<(), Error> {
-        if !self.is_trusted.load(Ordering::SeqCst)
-            && let Some(evidence) = self.evidence_of_lag().await?
-        {
-            return Err(self.hold(&evidence).await);
+        if !self.is_trusted.load(Ordering::SeqCst) && self.evidence_of_lag().await?.is_some() {
+            // Only evidence that is newer than the version can show that no repair has happened since.
+            let version = self.repair_version().await;
+            if let Some(evidence) = self.evidence_of_lag().await? {
+                return Err(self.hold_unless_repaired(&evidence, version).await);
+            }
         }
         self.is_trusted.store(true, Ordering::SeqCst);
         Ok(())
@@ -89,9 +91,20 @@ impl Sequence {
 
     /// Stops every relay that checks the sequence, until an operator has repaired it. Returns the error for this one.
     pub(crate) async fn hold(&self, evidence: &str) -> Error {
+        self.hold_unless_repaired(evidence, self.repair_version().await).await
+    }
+
+    /// A value that every repair changes.
+    async fn repair_version(&self) -> Option<String> {
+        let rows = self.table.query(Purpose::Other, OPERATION, &self.sql.sequence_version, &[]).await;
+        Some(rows.ok()?.first()?.get(0))
+    }
+
+    async fn hold_unless_repaired(&self, evidence: &str, version: Option<String>) -> Error {
         self.distrust();
         // After a failure, the next read tries again.
-        _ = self.table.execute(Purpose::Other, OPERATION, &self.sql.sequence_hold, &[]).await;
+        let params: Params<'_> = &[(&version, Type::TEXT)];
+        _ = self.table.execute(Purpose::Other, OPERATION, &self.sql.sequence_hold, params).await;
         Error::new(ErrorKind::NeedsRepair, to_warning(self.lag_error(evidence)))
     }
 
