@@ -154,6 +154,11 @@ impl Breaker {
         self.is_declared() || (self.failures >= FAILURES_FOR_OUTAGE && has_lasted)
     }
 
+    /// Whether several messages have got errors that no busy receiver explains.
+    pub(super) fn has_errors(&self) -> bool {
+        self.class == FailureClass::Failed && self.failures >= FAILURES_FOR_OUTAGE
+    }
+
     /// Whether the latest load says nothing about what the scope can take once it works again.
     pub(super) fn has_stopped_all(&self) -> bool {
         self.is_unreachable() || (self.blocks == Blocks::All && self.lasted >= PERSISTENT_AFTER)

@@ -306,8 +306,10 @@ impl Circuits {
                     && self.ledger.are_targets_down(breaker.since(), now));
             is_down.then_some((scope, breaker))
         };
-        let whole =
-            self.whole.breaker.as_ref().filter(|it| it.is_confirmed()).map(|it| (Scope::Destination, it));
+        // A drain can try all its messages before an outage is confirmed.
+        let is_outage =
+            |it: &&Breaker| it.is_confirmed() || (it.has_errors() && self.recent.accepted.is_none());
+        let whole = self.whole.breaker.as_ref().filter(is_outage).map(|it| (Scope::Destination, it));
         let listed = targets.iter().take(RelayReport::MAX_LISTED).map(|&(breaker, name, scope)| {
             TargetReport { name: name.clone(), outage: self.outage(scope, scope, breaker, now) }
         });
