@@ -32,7 +32,16 @@ impl<'a> Relay<'a> {
         arguments: &[&str],
         prepare: impl FnOnce(&mut Command),
     ) -> Self {
-        let mut command = fixture.command(&["relay", "--max-attempts=1", "--grace-period=0s", "--lease=5m"]);
+        Self::spawn(fixture, &[&["--grace-period=0s"], arguments].concat(), prepare)
+    }
+
+    /// The grace period covers the time in which a server refuses all credentials.
+    fn with_grace_period(fixture: &'a Fixture, arguments: &[&str]) -> Self {
+        Self::spawn(fixture, arguments, |_| {})
+    }
+
+    fn spawn(fixture: &'a Fixture, arguments: &[&str], prepare: impl FnOnce(&mut Command)) -> Self {
+        let mut command = fixture.command(&["relay", "--max-attempts=1", "--lease=5m"]);
         command.args(arguments).stderr(fs::File::create(fixture.path("log")).unwrap());
         prepare(&mut command);
         let child = command.spawn().unwrap();
@@ -95,8 +104,10 @@ async fn receiver(token: &'static str) -> (HttpStub, Arc<Mutex<&'static str>>) {
 async fn no_message_dies_when_a_token_is_rotated() {
     let (fixture, (stub, valid)) = (Fixture::new(), receiver("s3cret-1").await);
     fixture.file("token", "s3cret-1\n");
-    let mut relay =
-        Relay::start(&fixture, &["--to", &format!("http://{}", stub.address), "--set=token_file=token"]);
+    let mut relay = Relay::with_grace_period(
+        &fixture,
+        &["--to", &format!("http://{}", stub.address), "--set=token_file=token"],
+    );
     relay.deliver(10);
 
     // The file and the receiver change together.
@@ -181,7 +192,7 @@ async fn messages_wait_for_a_new_address_that_answers_401() {
     ] {
         let fixture = Fixture::new();
         fixture.file("url", &old_url);
-        let mut relay = Relay::start(&fixture, &["--to-file=url"]);
+        let mut relay = Relay::with_grace_period(&fixture, &["--to-file=url"]);
         relay.deliver(1);
         fixture.file("url", &new_url);
         relay.wait_for_reload(1);
