@@ -166,7 +166,7 @@ impl EventLoop {
 
         let mut observations = self.shared.observations();
         let is_due = observations.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL);
-        if is_due || actions.iter().any(is_change) {
+        if is_due || self.engine.is_stopped() || actions.iter().any(is_change) {
             observations.report = self.engine.health_report(now.into_std());
             observations.reported_at = Some(now);
         }
