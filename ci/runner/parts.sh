@@ -3,7 +3,7 @@
 formatting() {
   step "formatting"
   local workspace
-  for workspace in . examples compat compare; do in_workspace $workspace cargo fmt --all --check; done
+  for workspace in . examples tests/old-drivers benches/compare; do in_workspace $workspace cargo fmt --all --check; done
 }
 
 clippy() { # default|all TARGET_OPTION…
@@ -22,7 +22,7 @@ api_documentation() {
 lints() {
   formatting
   step "import cycles and layers"
-  python3 ci/lints/import_cycles.py crates/*/src
+  python3 ci/lints/import_cycles.py crates/*/src benches/compare/src
   python3 -B ci/lints/layers.py crates/posthaste/src
   step "alerting rules"
   retry_download with_apt_lock ci/lints/alerts --install
@@ -329,7 +329,7 @@ run_part() { # PART
     browser) browser_tests ;;
     book) book ;;
     examples) drivers examples ;;
-    old-drivers) drivers compat ;;
+    old-drivers) drivers tests/old-drivers ;;
     producers) producers ;;
     clients) clients ;;
     client-repeats) client_repeats ;;

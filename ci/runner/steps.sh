@@ -42,7 +42,7 @@ summarize() { # EXIT_CODE
     [[ $failed_command = return* ]] || echo "command: $failed_command"
     df -h . /tmp
     # Repeated here, so that the end of a truncated log still names the failed tests.
-    find target/nextest {examples,compat}/target/nextest -name junit.xml -newermt "-$((SECONDS - step_started + 1)) seconds" \
+    find target/nextest {examples,tests/old-drivers}/target/nextest -name junit.xml -newermt "-$((SECONDS - step_started + 1)) seconds" \
       -exec grep -h -B1 -A2 -E '<(failure|error)' {} + 2>/dev/null | cut -c1-300 | head -40 || true
   } >&2
 }

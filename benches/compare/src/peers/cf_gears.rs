@@ -14,8 +14,9 @@ use toolkit_db::outbox::{
 };
 use toolkit_db::{ConnectOpts, Db, connect_db};
 
-use super::{About, Peer, Rows, Stop};
+use crate::about::{About, Rows};
 use crate::message::Message;
+use crate::peer::{Peer, Stop};
 use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {

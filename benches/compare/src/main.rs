@@ -1,11 +1,14 @@
 //! Runs Posthaste and other libraries in turn under the same workloads on one PostgreSQL server. See docs/benchmarks.md.
 
+mod about;
 mod database;
 mod message;
+mod options;
+mod peer;
 mod peers;
+mod run;
 mod workload;
 
-use std::num::NonZeroU64;
 use std::process::ExitCode;
 
 use anyhow::{Result, anyhow};
@@ -15,53 +18,9 @@ use serde::Serialize;
 use tokio::signal::ctrl_c;
 
 use crate::database::Database;
+use crate::options::Options;
 use crate::peers::Name;
 use crate::workload::Workload;
-
-/// Compares Posthaste with other libraries on the same PostgreSQL server
-#[derive(Debug, Parser)]
-#[command(name = "posthaste-compare", max_term_width = 100)]
-struct Options {
-    /// The workloads to run [default: all]
-    #[arg(value_enum, value_name = "WORKLOAD")]
-    workloads: Vec<Workload>,
-
-    /// The server. Each run creates and removes a database there
-    #[arg(long, value_name = "URL", env = "POSTHASTE_DATABASE_URL", hide_env_values = true)]
-    database_url: String,
-
-    /// The libraries to compare [default: all]
-    #[arg(long, value_enum, value_name = "PEERS", value_delimiter = ',')]
-    peers: Vec<Name>,
-
-    /// Number of messages for enqueue and mixed
-    #[arg(long, value_name = "N", default_value = "20000")]
-    messages: NonZeroU64,
-
-    /// Number of messages for the drains
-    #[arg(long, value_name = "N", default_value = "100000")]
-    backlog: NonZeroU64,
-
-    /// Number of concurrent producers, each with one connection
-    #[arg(long, value_name = "N", default_value = "32", value_parser = clap::value_parser!(u32).range(1..))]
-    producers: u32,
-
-    /// Messages enqueued per second in mixed
-    #[arg(long, value_name = "N", default_value = "1000")]
-    rate: NonZeroU64,
-
-    /// Number of runs. Results are medians
-    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u32).range(1..))]
-    repeats: u32,
-
-    /// Time in which a library must consume the messages of a run. One that fails is not repeated
-    #[arg(long, value_name = "SECONDS", default_value = "600")]
-    time_limit: u64,
-
-    /// Print every run as JSON instead of tables
-    #[arg(long)]
-    json: bool,
-}
 
 /// The results of one library under one workload.
 #[derive(Debug, Serialize)]
@@ -139,7 +98,7 @@ async fn run_once(workload: Workload, peer: Name, options: &Options) -> Result<R
     let name = format!("posthaste_compare_{}", std::process::id());
     let mut database = Database::create(&options.database_url, name).await?;
     let run = tokio::select! {
-        run = workload.run(peer, &mut database, options) => Ok(run),
+        run = run::run(workload, peer, &mut database, options) => Ok(run),
         _ = ctrl_c() => Err(anyhow!("interrupted")),
     };
     database.remove().await?;

@@ -7,9 +7,10 @@ use async_trait::async_trait;
 use posthaste_bench::Ledger;
 use sqlx::PgPool;
 
-use super::{About, Peer, Stop};
+use crate::about::About;
 use crate::database::pool;
 use crate::message::Message;
+use crate::peer::{Peer, Stop};
 use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {

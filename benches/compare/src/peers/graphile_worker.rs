@@ -13,9 +13,10 @@ use graphile_worker::{
 use posthaste_bench::Ledger;
 use sqlx::PgPool;
 
-use super::{About, Peer, Stop};
+use crate::about::About;
 use crate::database::pool;
 use crate::message::Message;
+use crate::peer::{Peer, Stop};
 use crate::workload::Workload;
 
 pub(super) const ORDERED: About = About { name: "graphile_worker 0.14", ordered: true, ..UNORDERED };

@@ -13,9 +13,10 @@ use awa::{
 use posthaste_bench::Ledger;
 use sqlx_0_8::PgPool;
 
-use super::{About, Peer, Stop};
+use crate::about::About;
 use crate::database::pool_0_8;
 use crate::message::Message;
+use crate::peer::{Peer, Stop};
 use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {

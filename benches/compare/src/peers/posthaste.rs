@@ -9,9 +9,10 @@ use posthaste_bench::Ledger;
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use sqlx::PgPool;
 
-use super::{About, Peer, Rows, Stop};
+use crate::about::{About, Rows};
 use crate::database::pool;
 use crate::message::Message;
+use crate::peer::{Peer, Stop};
 use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {

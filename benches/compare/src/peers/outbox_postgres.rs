@@ -12,9 +12,10 @@ use posthaste_bench::Ledger;
 use sqlx_0_8::PgPool;
 use tokio::sync::watch;
 
-use super::{About, Peer, Stop};
+use crate::about::About;
 use crate::database::pool_0_8;
 use crate::message::Message;
+use crate::peer::{Peer, Stop};
 use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {
