@@ -5,12 +5,12 @@ use posthaste::ops::CANCELLED;
 use posthaste::{Error, MessageId};
 use uuid::Uuid;
 
-use crate::connection::{Purpose, Session, get};
+use crate::connection::{Purpose, Session, first_results, get};
 use crate::error::{DEADLOCK, Failure, WITHOUT_CHECKS};
 use crate::table::value::{Literal, bytes, created_ts, lossy, primary_keys, uuid};
 use crate::table::{MAX_ARMS, Table, statements};
 
-statements! { struct Sql { has_column, load, older_entries, prepend, record_attempts, record_repair } }
+statements! { struct Sql { has_column, load, older_entries, prepend, record_attempts, add_entry } }
 
 const READING: &str = "reading the history";
 const RECORDING: &str = "recording failed attempts";
@@ -62,26 +62,54 @@ pub(crate) async fn record_attempts(table: &Table, attempts: &[FailedAttempt]) -
     Ok(())
 }
 
-/// Records a repair in its transaction. If the server refuses that, the transaction continues without it.
-pub(crate) async fn record_repair(
+/// Runs an UPDATE of locked rows that also adds `event` to their histories, and returns the number of rows.
+///
+/// `statement` gets the text for the start of its assignments. If the server refuses the entry, the statement runs without it.
+pub(crate) async fn update_with_entry(
     table: &Table,
     session: &mut Session,
-    ids: &[Uuid],
+    event: Option<&str>,
+    statement: impl Fn(Literal) -> String,
+) -> Result<u64, Failure> {
+    if let Some(event) = event
+        && let Some(assignment) = repair_assignment(table, session, event).await?
+    {
+        match update(session, &statement(Literal::raw(format!("{},", assignment.as_sql())))).await {
+            Err(failure) if keeps_transaction(&failure) => {}
+            result => return result,
+        }
+    }
+    update(session, &statement(Literal::raw(""))).await
+}
+
+/// Adds `event` to the history of a locked row. If the server refuses that, the transaction continues without it.
+pub(crate) async fn add_entry(
+    table: &Table,
+    session: &mut Session,
+    id: Uuid,
     event: &str,
 ) -> Result<(), Failure> {
-    if session.rows(&column_query(table)).await?.is_empty() {
-        return Ok(());
+    let Some(assignment) = repair_assignment(table, session, event).await? else { return Ok(()) };
+    let values = [("prepend", assignment), ("rows", primary_keys([id]))];
+    match update(session, &Sql::new(&table.name).add_entry.bind(&values)).await {
+        Err(failure) if keeps_transaction(&failure) => Ok(()),
+        result => result.map(drop),
     }
+}
 
-    let sql = Sql::new(&table.name);
-    let statement = sql.record_repair.bind(&[
-        ("prepend", prepend(&sql, "USER()", bytes(event.as_bytes()))),
-        ("rows", primary_keys(ids.iter().copied())),
-    ]);
-    match update(session, &statement).await {
-        Err(failure) if failure.is_fatal() || failure.code() == Some(DEADLOCK) => Err(failure),
-        _ => Ok(()),
-    }
+/// The assignment that adds a repair to the history of the row `t`, if the table has the column.
+async fn repair_assignment(
+    table: &Table,
+    session: &mut Session,
+    event: &str,
+) -> Result<Option<Literal>, Failure> {
+    let is_installed = !session.rows(&column_query(table)).await?.is_empty();
+    Ok(is_installed.then(|| prepend(&Sql::new(&table.name), "USER()", bytes(event.as_bytes()))))
+}
+
+/// Whether the server has rolled back only the statement that failed.
+fn keeps_transaction(failure: &Failure) -> bool {
+    !failure.is_fatal() && failure.code() != Some(DEADLOCK)
 }
 
 fn attempt_row(attempt: &FailedAttempt) -> String {
@@ -102,11 +130,14 @@ fn prepend(sql: &Sql, user: &str, event: Literal) -> Literal {
     Literal::raw(sql.prepend.bind(&values))
 }
 
-async fn update(session: &mut Session, statement: &str) -> Result<(), Failure> {
-    match session.query(statement).await {
+/// Returns the number of rows that the statement matched.
+async fn update(session: &mut Session, statement: &str) -> Result<u64, Failure> {
+    let results = match session.query(statement).await {
         Err(failure) if failure.is_invalid_stored_json() => {
-            session.query(&format!("{WITHOUT_CHECKS}{statement}")).await.map(drop)
+            session.query(&format!("{WITHOUT_CHECKS}{statement}")).await?
         }
-        result => result.map(drop),
-    }
+        results => results?,
+    };
+    let [updated] = first_results(results)?;
+    Ok(updated.affected)
 }

@@ -123,6 +123,21 @@ fn a_refused_history_stops_no_settle_or_repair(db: &Fixture) {
     assert!(events(&db.show(&id)).is_empty());
 }
 
+#[matrix(mysql, extended(mariadb))]
+fn a_repair_and_its_entry_update_a_row_once(db: &Fixture) {
+    let id = db.enqueue_one(&["--event-type", "order.paid", "--payload", "1"]);
+    db.execute("CREATE TABLE updates (id BINARY(16))");
+    db.execute(
+        "CREATE TRIGGER counting AFTER UPDATE ON outbox FOR EACH ROW INSERT INTO updates VALUES (NEW.id)",
+    );
+
+    db.ok(&["cancel", &id]);
+    db.ok(&["redrive", &id]);
+
+    assert_eq!(db.value("SELECT COUNT(*) FROM updates"), "2");
+    assert_eq!(events(&db.show(&id)), ["cancelled", "redriven"]);
+}
+
 #[test]
 fn the_dashboard_lists_the_history_and_names_its_user() {
     let fixture = Fixture::bare();

@@ -61,7 +61,7 @@ async fn apply_in(table: &Table, session: &mut Session, edit: &Edit) -> Result<b
 
     let step = int(get::<i64>(row, "may_be_in_flight")?);
     let revise = sql.revise.bind(&[("step", step), ("lane", int(edit.lane.0))]);
-    history::record_repair(table, session, &[id], &edit.event).await?;
+    history::add_entry(table, session, id, &edit.event).await?;
     session.query(&update).await?;
     session.query(&format!("{revise};COMMIT")).await?;
     Ok(true)

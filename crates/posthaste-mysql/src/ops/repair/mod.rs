@@ -1,4 +1,7 @@
 //! Operators' changes to batches of messages.
+//!
+//! An UPDATE costs the server about the same whatever it assigns, so a change and its history entry share one. The entry is
+//! `:history`, and is assigned first, because it reads the row's previous error.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +14,7 @@ use posthaste::{Error, Waker};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, Session, first_results, get, get_uuid};
-use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, WITHOUT_CHECKS};
+use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
 use crate::history;
 use crate::lease::Leaser;
 use crate::table::value::{Literal, int, lane, lane_list, list, primary_keys, text};
@@ -168,19 +171,15 @@ impl Repairer {
             session.query("COMMIT").await?;
             return Ok(0);
         }
-        if let Some(event) = event {
-            history::record_repair(&self.table, session, &ids, event).await?;
-        }
 
-        let change = statement.bind(&[("rows", primary_keys(ids)), ("error", text(CANCELLED))]);
-        let revise = self.table.sql.bump_revisions.bind(&[("lanes", lane_list(&revised))]);
-        let results = match session.query(&format!("{change};{revise};COMMIT")).await {
-            Err(failure) if failure.is_invalid_stored_json() => {
-                session.query(&format!("{WITHOUT_CHECKS}{change};{revise};COMMIT")).await?
-            }
-            results => results?,
+        let rows = primary_keys(ids);
+        let bind = |history| {
+            statement.bind(&[("history", history), ("rows", rows.clone()), ("error", text(CANCELLED))])
         };
-        let [changed] = first_results(results)?;
-        Ok(changed.affected)
+        let changed = history::update_with_entry(&self.table, session, event, bind).await?;
+
+        let revise = self.table.sql.bump_revisions.bind(&[("lanes", lane_list(&revised))]);
+        session.query(&format!("{revise};COMMIT")).await?;
+        Ok(changed)
     }
 }
