@@ -1,6 +1,7 @@
 //! Bounded searches for operators, in the order of ids or of enqueue times.
 
 mod headers;
+mod scheduled;
 mod time_range;
 
 use std::time::Duration;
@@ -31,7 +32,14 @@ pub(crate) async fn scan(
     large_json: &LargeJson,
     request: &ScanRequest,
 ) -> Result<ScanPage, Error> {
-    let request = &as_stored(table, request);
+    let mut request = as_stored(table, request);
+    if request.source == Source::Scheduled
+        && let Some(ids) = scheduled::few_ids(table, OPERATION).await?
+    {
+        request.source = Source::Ids(ids);
+    }
+
+    let request = &request;
     let error = |failure| table.error(OPERATION, failure);
     let sql = Sql::new(&table.name);
     let is_by_time = request.source == Source::TimeIndex;

@@ -69,10 +69,8 @@ fn check_overview(db: &Fixture, figures: &[&str]) {
 
 fn beside_a_backlog(db: &Fixture, rows: usize) {
     fill(db, rows, own_key(db), "NULL");
-    // MySQL finds the scheduled rows among all pending ones.
-    let search = db.pick(0, 0, 2 * rows) + FEW;
-    check_the_stuck_key(db, search, FEW + 2 * SAMPLE);
-    assert_eq!(within(db, search, "retry --all --dry-run"), "would retry 1 message\n");
+    check_the_stuck_key(db, FEW, FEW + 2 * SAMPLE);
+    assert_eq!(within(db, FEW, "retry --all --dry-run"), "would retry 1 message\n");
     assert_lists(db, 4 * rows + 4 * FEW, "blocked", 5);
 
     let status = &json_lines(&within(db, rows.min(100_000) + 120_000, "status --json"))[0];
@@ -85,9 +83,10 @@ fn beside_a_backlog(db: &Fixture, rows: usize) {
 fn beside_reminders(db: &Fixture, rows: usize, key: &str) {
     fill(db, rows, key, &db.time_from_now(&format!("7200 + n * {}", 90 * 86_400 / rows)));
     let summary = rows.min(200_000) + 130_000;
-    let search = 2 * rows + FEW;
-    // On PostgreSQL, each step of a search for blocked messages reads the reminders twice.
     let steps = rows / 32_000 + 4;
+    // On MySQL, each step first checks whether at most 1,000 rows are scheduled.
+    let search = 2 * rows + db.pick(0, 0, steps * 1_200) + FEW;
+    // On PostgreSQL, each step of a search for blocked messages reads the reminders twice.
     let blocked = db.pick(0, steps * search, 4 * rows) + FEW;
     // Only reminders with keys leave the summary of the blocked keys partial.
     check_the_stuck_key(db, search, summary + if key == own_key(db) { blocked } else { 0 });
