@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::future::{BoxFuture, join, join_all, try_join};
 use tracing::Instrument;
 
 use super::announcement::Announcement;
@@ -86,8 +86,9 @@ async fn sees_branches_or_conflict(part: &Shared) -> bool {
     let store = part.store.clone();
     let setup = part.config.setup.clone();
     let check = store_call(async move {
-        let has_branches = !marked(&store.paused().await?).is_empty();
-        Ok(has_branches || setup.has_conflict(&store.live_reports().await?))
+        // The two queries may each have to open a connection.
+        let (paused, peers) = try_join(store.paused(), store.live_reports()).await?;
+        Ok(!marked(&paused).is_empty() || setup.has_conflict(&peers))
     });
     matches!(unless_stopped(part, check).await, Some(Ok(true)))
 }
