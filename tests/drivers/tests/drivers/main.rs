@@ -18,7 +18,7 @@ mod sqlx;
 mod sqlx_begin;
 mod tokio_postgres;
 
-// The version-specific parts of `sqlx.rs`, which `compat/` also compiles with sqlx 0.8.
+// The version-specific parts of `sqlx.rs`, which `tests/old-drivers/` also compiles with sqlx 0.8.
 use posthaste::sqlx_0_9 as sqlx_adapter;
 
 fn raw_sql(sql: &str) -> ::sqlx::RawSql {
