@@ -33,7 +33,7 @@ spec:
   replicas: 2
   selector:
     matchLabels: {app.kubernetes.io/name: posthaste}
-  # Before you change routes or destinations, scale to zero. See docs/production.md#changing-a-setting.
+  # Before you send messages elsewhere or change their ids, scale to zero. See docs/production.md#changing-a-setting.
   strategy:
     rollingUpdate:
       # A terminating relay releases its lanes before it exits.
