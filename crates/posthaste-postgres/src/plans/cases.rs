@@ -107,7 +107,7 @@ async fn check_settles(fixture: &Fixture, state: &str, relay: Uuid) {
 }
 
 /// The statements outside the message path: leases, repairs and side tables.
-async fn check_side_statements(fixture: &Fixture, state: &str, relay: Uuid) {
+pub(super) async fn check_side_statements(fixture: &Fixture, state: &str, relay: Uuid) {
     let (lanes, names) = (vec![1_i16, 2, 3], vec!["default"; 3]);
     let ids = vec![*MessageId::generate().as_uuid(); 3];
     let cases: &[(&str, Values<'_>)] = &[

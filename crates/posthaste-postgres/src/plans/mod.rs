@@ -11,8 +11,8 @@ use posthaste_testkit::helpers::read_request;
 use uuid::Uuid;
 
 use self::cases::{
-    check_all, check_key_expiry, check_search, check_side_tables, check_time_scan, fetch_params, lanes,
-    pending,
+    check_all, check_key_expiry, check_search, check_side_statements, check_side_tables, check_time_scan,
+    fetch_params, lanes, pending,
 };
 use self::fixture::{Fixture, Values, buffers};
 use crate::read::Ctid;
@@ -49,6 +49,23 @@ async fn due_rows_are_searched_by_index_whatever_the_statistics() {
         check_search(&fixture, "due").await;
         fixture.drop_schema().await;
     }
+}
+
+#[needs(private_postgres)]
+#[tier(extended)]
+#[tokio::test]
+async fn repairs_do_not_read_all_dead_letters_that_appeared_since_the_analysis() {
+    let fixture = Fixture::new(None).await;
+    let relay = fixture.lease_all().await;
+    let insert = "INSERT INTO {}outbox (event_type, payload)
+        SELECT 'e', convert_to(repeat('x', 1000), 'UTF8') FROM generate_series(1, 30000)";
+    fixture.execute(insert).await;
+    fixture.execute("VACUUM ANALYZE {}outbox").await;
+
+    // The dead letters fill 4,000 pages.
+    fixture.execute("UPDATE {}outbox SET status = -1, processed_at = now()").await;
+    check_side_statements(&fixture, "dead since it was analysed", relay).await;
+    fixture.drop_schema().await;
 }
 
 #[needs(private_postgres)]

@@ -5,7 +5,7 @@ WITH lane AS MATERIALIZED (
 ), picked AS MATERIALIZED (
     SELECT t.id, t.lane, t.next_attempt_at IS NOT NULL AND t.aggregate_id <> '' AS parks_key
     FROM {outbox} t
-    WHERE t.id = ANY ($1) AND t.status = -1 AND (SELECT count(*) FROM lane) >= 0
+    WHERE t.id = ANY ($1) AND (t.status = -1) IS TRUE AND (SELECT count(*) FROM lane) >= 0
       AND t.processed_at < now() - $3 * interval '1 microsecond'
     ORDER BY t.id FOR UPDATE OF t SKIP LOCKED
 ), changed AS (

@@ -1,10 +1,10 @@
--- Deletes dead rows, with the same locks as redrive.sql. A lane's revision changes only if a key is unparked.
+-- Deletes dead rows, with the same lookup and locks as redrive.sql. A lane's revision changes only if a key is unparked.
 WITH lane AS MATERIALIZED (
     SELECT lane FROM {outbox_lane} WHERE lane = ANY ($2) ORDER BY lane, destination FOR NO KEY UPDATE
 ), picked AS MATERIALIZED (
     SELECT t.id, t.lane, t.next_attempt_at IS NOT NULL AND t.aggregate_id <> '' AS parks_key
     FROM {outbox} t
-    WHERE t.id = ANY ($1) AND t.status = -1 AND (SELECT count(*) FROM lane) >= 0
+    WHERE t.id = ANY ($1) AND (t.status = -1) IS TRUE AND (SELECT count(*) FROM lane) >= 0
     ORDER BY t.id FOR UPDATE OF t
 ), changed AS (
     DELETE FROM {outbox} t USING picked p WHERE t.id = ANY (ARRAY[p.id])
