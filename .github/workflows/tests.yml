@@ -33,7 +33,8 @@ jobs:
         # "ci" is .ci/run, and "all" is the whole of ./test full. The others are parts of it.
         part: >-
           ${{ fromJSON(inputs.full && '["all"]'
-          || '["ci", "released-programs", "fault-repeats", "client-repeats", "features", "traces", "kafka", "cloud"]') }}
+          || '["ci", "backlogs", "readme", "examples", "released-programs", "fault-repeats", "client-repeats",
+          "features", "traces", "kafka", "cloud"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.full && 360 || 180 }}
     # ./test installs its servers and Chromium as root from Debian's packages, so it runs in a container.

@@ -4,6 +4,9 @@
 slow='test(/\bslow\b/)'
 extended='(test(/\bextended\b/) | binary(simulation) | binary(cli) & test(/^(faults|releases)::/))'
 
+# The relay's simulated backlogs and incidents, which cover hours each.
+backlogs='(package(posthaste) & test(/^extended::(backlogs|incidents)::/))'
+
 # The faults that another database also has. CI keeps MySQL for the crashes, and for the faults that only MySQL has.
 fault_repeats='(binary(cli) & (test(/^faults::(database|injection)::.*::on_mariadb\b/)
   | test(/^faults::database::.*::on_mysql\b/) - test(/^faults::database::(character_sets|engines|velmie)::/)))'

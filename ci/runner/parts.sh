@@ -52,7 +52,12 @@ main_tests() {
 
 extended_tests() {
   compile default
-  run_tests "extended tests" "$extended - $fault_repeats - $slow" --test-threads "$threads"
+  run_tests "extended tests" "$extended - $backlogs - $fault_repeats - $slow" --test-threads "$threads"
+}
+
+simulated_backlogs() {
+  compile default
+  run_tests "backlogs" "$backlogs - $slow"
 }
 
 repeated_faults() {
@@ -318,6 +323,7 @@ run_part() { # PART
     tests) main_tests ;;
     lints) lints ;;
     extended) extended_tests ;;
+    backlogs) simulated_backlogs ;;
     fault-repeats) repeated_faults ;;
     docs) documentation_tests default ;;
     readme) readme_example ;;

@@ -1,7 +1,7 @@
 # Sourced by ./test: the order of the parts. Those that mostly wait run beside those that only compute.
 
-all_parts=(tests lints extended producers clients browser book api readme docs examples released-programs fault-repeats client-repeats
-  features traces kafka cloud slow unlocked frameworks old-drivers old-clients install released-recipes rolling-upgrade
+all_parts=(tests lints extended producers clients browser book api docs backlogs readme examples released-programs fault-repeats
+  client-repeats features traces kafka cloud slow unlocked frameworks old-drivers old-clients install released-recipes rolling-upgrade
   postgres-13 postgres-18 mysql-8.0 mysql-8.4 rabbitmq-4)
 
 # These use the default build, and do not call Cargo once it is compiled.
