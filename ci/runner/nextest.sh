@@ -4,7 +4,7 @@
 slow='test(/\bslow\b/)'
 extended='(test(/\bextended\b/) | binary(simulation) | binary(cli) & test(/^(faults|releases)::/))'
 
-# The relay's simulated backlogs and incidents, which cover hours each.
+# The relay's simulated backlogs and incidents, which take too long for .ci/run.
 backlogs='(package(posthaste) & test(/^extended::(backlogs|incidents)::/))'
 
 # The faults that another database also has. CI keeps MySQL for the crashes, and for the faults that only MySQL has.

@@ -1,7 +1,7 @@
 //! Operators' changes to batches of messages.
 //!
-//! An UPDATE costs the server about the same whatever it assigns, so a change and its history entry share one. The entry is
-//! `:history`, and is assigned first, because it reads the row's previous error.
+//! A change and its history entry share one UPDATE, which is cheaper than two. The entry is `:history`. It is assigned first,
+//! because it reads the row's previous error.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
