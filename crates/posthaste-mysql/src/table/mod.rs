@@ -29,7 +29,11 @@ use crate::connection::{Connections, Purpose, Session};
 use crate::error::Failure;
 use crate::table::value::{Literal, text};
 
-statements! { pub(crate) struct SharedSql { indexes, clock, bump_revisions, sample_pending, count_rows, load_overflow } }
+statements! {
+    pub(crate) struct SharedSql {
+        indexes, clock, lane_numbers, bump_revisions, sample_pending, count_rows, load_overflow
+    }
+}
 
 /// The names of an outbox and the connections that reach it.
 pub(crate) struct Table {

@@ -17,7 +17,7 @@ use crate::error::Failure;
 use crate::table::value::{Literal, int, limit, list, null, time, uuid};
 use crate::table::{Order, Table, statements};
 
-statements! { struct Sql { by_sequence, by_time, head, lanes, newest_pending } }
+statements! { struct Sql { by_sequence, by_time, head, newest_pending } }
 
 /// The ranges in one statement.
 const MAX_RANGES: usize = 128;
@@ -51,8 +51,8 @@ pub(super) struct Scanner {
 impl Scanner {
     pub(super) async fn new(table: Arc<Table>, order: Order) -> Result<Self, Error> {
         let mut scanner = Self { sql: Sql::new(&table.name), table, order, lanes: Vec::new() };
-        scanner.lanes =
-            scanner.query(&scanner.sql.lanes.text(), Visibility::Committed, |row| get(row, "lane")).await?;
+        let lane_numbers = scanner.table.sql.lane_numbers.text();
+        scanner.lanes = scanner.query(&lane_numbers, Visibility::Committed, |row| get(row, "lane")).await?;
         Ok(scanner)
     }
 

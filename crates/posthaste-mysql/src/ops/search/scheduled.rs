@@ -9,14 +9,13 @@ use crate::table::{Table, statements};
 /// The most rows that a scan may ask for by their ids.
 const MAX_ROWS: usize = 1_000;
 
-statements! { struct Sql { lane_numbers, scheduled_ids } }
+statements! { struct Sql { scheduled_ids } }
 
 /// The ids of all scheduled rows, or `None` if there are more than [`MAX_ROWS`].
 pub(super) async fn few_ids(table: &Table, operation: &str) -> Result<Option<Vec<MessageId>>, Error> {
     let error = |failure| table.error(operation, failure);
-    let sql = Sql::new(&table.name);
 
-    let lanes = table.scan(operation, &sql.lane_numbers.text()).await?;
+    let lanes = table.scan(operation, &table.sql.lane_numbers.text()).await?;
     let lanes = lanes.iter().map(|row| get::<i64>(row, "lane").map(int));
     let lanes = lanes.collect::<Result<Vec<_>, _>>().map_err(error)?;
     // After a restore without the lanes, only a scan finds the rows.
@@ -25,7 +24,7 @@ pub(super) async fn few_ids(table: &Table, operation: &str) -> Result<Option<Vec
     }
 
     let values = [("lanes", list(lanes)), ("limit", limit(MAX_ROWS + 1))];
-    let rows = table.scan(operation, &sql.scheduled_ids.bind(&values)).await?;
+    let rows = table.scan(operation, &Sql::new(&table.name).scheduled_ids.bind(&values)).await?;
     if rows.len() > MAX_ROWS {
         return Ok(None);
     }
