@@ -170,6 +170,19 @@ async fn a_drain_waits_for_a_message_that_is_throttled_twice() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drain_ends_once_a_resume_has_ended_the_retry_after() {
+    let (store, receiver) = (database(4), Receiver::new(|_| Reply::RetryAfter(429, 3_600)));
+    enqueue(&store, &many(20, |key| message("good", key)));
+    let draining = tokio::spawn(drain(relay(&store, &receiver)));
+    pass(secs(600)).await;
+    assert!(!draining.is_finished());
+
+    receiver.answer(OK);
+    resume(&store).await;
+    assert_eq!(within(secs(15), draining).await.expect("it does not panic").published, 20);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_error_after_a_resume_does_not_restore_the_retry_after() {
     let (store, receiver) = (database(4), Receiver::new(|_| Reply::RetryAfter(429, 3_600)));
     enqueue_one(&store, message("good", 0));

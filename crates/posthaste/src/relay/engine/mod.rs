@@ -832,6 +832,9 @@ impl Engine {
             if report.stale_tokens.contains(&(record.lane, record.token)) {
                 self.report_stale(&settled);
             }
+            if let Lifecycle::Draining(drain) = &mut self.lifecycle {
+                drain.attempted(ticket.id);
+            }
 
             match settled.settlement.outcome {
                 Outcome::Processed => self.fetcher.retire(ticket, RowState::Processed),
@@ -840,7 +843,7 @@ impl Engine {
                     if let Lifecycle::Draining(drain) = &mut self.lifecycle
                         && settled.is_awaited
                     {
-                        drain.await_retry(now + after);
+                        drain.await_retry(ticket.id, now + after);
                     }
                     self.fetcher.expect_retry(now + after);
                     self.fetcher.retire(ticket, RowState::Blocking);
