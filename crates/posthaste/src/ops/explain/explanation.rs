@@ -130,7 +130,7 @@ async fn is_scan_costly(reader: Reader<'_>, lane: Lane) -> Result<bool, Error> {
     Ok(groups.iter().map(|group| group.rows).sum::<u64>() >= u64::from(BACKLOG_ROWS))
 }
 
-/// The failed message at the head of a key, if the index of blocking rows can find it without reading the backlog.
+/// The failed message at the head of a key.
 async fn failed_head(reader: Reader<'_>, key: &Key) -> Result<Option<Entry>, Error> {
     if key.aggregate_id().is_empty() {
         return Ok(None);
@@ -149,7 +149,8 @@ async fn first(
     let filter = Filter { aggregate: Some(key.clone()), state: Some(state), ..Filter::default() };
     let mut scanner = reader.scan(&filter).await?;
     let mut best = None;
-    while scanner.can_continue() {
+    // The aggregate index also has the key's published messages, which can be too many to pass in time.
+    while scanner.can_continue() || !scanner.is_finished && scanner.restart_on_state() {
         let entries = scanner.step().await?.into_iter().map(|(_, entry)| entry).chain(best);
         best = entries.min_by_key(|entry| (!is_preferred(entry), entry.order()));
         if best.as_ref().is_some_and(&is_preferred) {

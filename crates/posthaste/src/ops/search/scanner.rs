@@ -80,6 +80,17 @@ pub(crate) struct Scanner<'a> {
 }
 
 impl Scanner<'_> {
+    /// Starts again on the rows in the filter's state. Returns false if the scan reads those already.
+    pub(crate) fn restart_on_state(&mut self) -> bool {
+        if self.order == ScanOrder::Default {
+            return false;
+        }
+        self.request = scan_request(self.filter, self.reader.limits.rows);
+        self.order = ScanOrder::Default;
+        self.examined = 0;
+        true
+    }
+
     /// Whether another step may start. A full step's worth of rows is examined regardless of the time, so that paging
     /// advances on a slow connection.
     pub(crate) fn can_continue(&self) -> bool {

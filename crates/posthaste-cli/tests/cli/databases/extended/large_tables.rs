@@ -225,6 +225,29 @@ fn only_a_longer_search_finds_a_redriven_message_in_a_backlog(db: &Fixture) {
     assert_eq!([cause("5s"), cause("forever")], ["backoff", "no_relay"]);
 }
 
+#[matrix(sqlite, postgres, slow(mysql, mariadb))]
+fn a_key_with_a_long_history_is_explained(db: &Fixture) {
+    let early_id = db.pick(
+        "printf('00000000-0000-7000-9000-%012x', n)",
+        "('00000000-0000-7000-8000-' || lpad(to_hex(n), 12, '0'))::uuid",
+        "UNHEX(CONCAT('01', LPAD(HEX(n), 30, '0')))",
+    );
+    // After its time limit, a scan still reads a full step. The history is longer than that.
+    db.generate(2 * SMALL, &[("id", early_id), ("aggregate_id", "'stuck'"), ("status", "1")]);
+    fill(db, 0, "''", "NULL");
+
+    let cause = || {
+        let output = db.ok(&["explain", "--json", "--aggregate", "order/stuck", "--timeout", "1ms"]);
+        json_lines(&output)[0]["cause"].clone()
+    };
+    assert_eq!(cause(), "backoff");
+
+    db.sql("DELETE FROM outbox WHERE event_type = 'blocked'");
+    let flag = db.pick("", "", ", parked = TRUE");
+    db.sql(&format!("UPDATE outbox SET status = -1{flag} WHERE event_type = 'failed'"));
+    assert_eq!(cause(), "parked");
+}
+
 // With the aggregate index, each key also has its own search, which would hide the queries of the catalog.
 #[matrix(mysql, fixture = lean)]
 fn explain_does_not_read_the_catalog_for_each_stuck_key(db: &Fixture) {
