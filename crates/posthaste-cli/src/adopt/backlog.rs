@@ -77,7 +77,8 @@ impl Selector<'_> {
                     "unsent rows of {source} have receipts of an adoption that was undone ({forwarded})"
                 );
                 return Err(Failure::bad_input(problem).hint(format!(
-                    "pass --backlog to publish all unsent rows, or --no-backlog; {ADD_SENT_VALUE}"
+                    "pass --backlog to publish all unsent rows, as you must if that adoption was of another table \
+                     with the same ids, or --no-backlog; {ADD_SENT_VALUE}"
                 )));
             }
         }
