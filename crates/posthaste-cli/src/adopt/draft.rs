@@ -103,6 +103,12 @@ impl Draft {
         let adoption = &mut self.adoption;
         obstacles.record(adoption, table);
 
+        // A row that outlives its receipt needs a mark, or it looks missed. Without an obstacle, it can get one.
+        let outlives_receipts = adoption.keeps_rows || adoption.may_stay_undeleted;
+        if outlives_receipts && obstacles.against_mark().is_none() {
+            adoption.loses_marks |= std::mem::take(&mut adoption.may_stay_unmarked);
+        }
+
         let starts_marking = adoption.marks_rows && self.earlier.as_ref().is_some_and(|it| !it.marks_rows);
         adoption.may_stay_unmarked |=
             starts_marking || matches!(self.state, Some(AdoptionHealth::Unmarked(_)));

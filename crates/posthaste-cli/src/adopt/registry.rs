@@ -65,7 +65,7 @@ pub(super) struct Adoption {
     pub(super) sent_values: Vec<String>,
     /// The default of that column, as the SQL literal that the triggers compare with.
     default_status: Option<String>,
-    /// Whether the table has ever had a rule that can keep a row from being marked.
+    /// Whether forwarded rows may lack a mark that nothing restores, as when a rule of the table refuses it.
     pub(super) may_stay_unmarked: bool,
     /// Whether the application has overwritten a mark. Such a row is then deleted or marked again
     /// by the time its receipt expires.

@@ -3,7 +3,7 @@
 use posthaste_test_macros::matrix;
 use serde_json::{Value, json};
 
-use crate::support::{EVENTS, Fixture, field};
+use crate::support::{EVENTS, Fixture, field, kept_events};
 
 const PLAIN: &str =
     "--from events --id-column id --topic-column topic --key-column account --payload-column body";
@@ -156,6 +156,28 @@ fn a_row_that_is_saved_twice_is_published_once(db: &Fixture) {
     db.execute("DELETE FROM outbox_key");
     assert_eq!(db.value("SELECT count(*) FROM events WHERE topic = 'twice'"), "0");
     expect(db, "ok");
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn marks_are_restored_in_a_table_that_was_recorded_as_unmarked(db: &Fixture) {
+    db.create_events("events");
+    db.adopt(&kept_events());
+    save_twice(db, "expired");
+    db.execute("DELETE FROM outbox_key");
+    // 0.1.8 stores this for a table with a serial key, once it has seen a lost mark.
+    db.execute(
+        r#"UPDATE outbox_adopted
+           SET definition = replace(definition, '"may_stay_unmarked":false', '"may_stay_unmarked":true')"#,
+    );
+    assert!(db.value("SELECT definition FROM outbox_adopted").contains(r#""may_stay_unmarked":true"#));
+    save_twice(db, "before");
+    expect(db, "error \"1 row of");
+
+    db.adopt(&format!("{} --no-backlog", kept_events()));
+    save_twice(db, "after");
+    db.execute("DELETE FROM outbox_key");
+    expect(db, "ok");
+    assert_eq!(field(&db.drain(), "event_type"), ["expired", "before", "after"]);
 }
 
 #[matrix(sqlite, extended(postgres, mysql, mariadb))]
