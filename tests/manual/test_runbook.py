@@ -330,6 +330,7 @@ def test_an_outage_is_explained_and_its_destination_paused(deployment):
         assert paused_outboxes() == [deployment.outbox]
         operator.run("resume NAME")
         assert paused_outboxes() == []
+        assert re.search(r"\d+ messages?", operator.run("retry --state failed"))
 
         operator.run("pause NAME")
         with Operator(deployment, "Lag is growing") as colleague:
