@@ -115,6 +115,7 @@ impl Store for FaultyStore {
     }
 
     async fn live_reports(&self) -> Result<Vec<posthaste::internal::protocol::StoredReport>, Error> {
+        let _poll = MemoryMeter::poll(&self.meter);
         self.call("live_reports", self.store.live_reports()).await
     }
 
@@ -139,6 +140,7 @@ impl Store for FaultyStore {
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {
+        let _poll = MemoryMeter::poll(&self.meter);
         self.call("paused", self.store.paused()).await
     }
 

@@ -22,12 +22,14 @@ pub(super) struct MemoryMeter {
     /// The number of destinations that share the window.
     served: usize,
     usage: [Usage; DESTINATIONS.len()],
+    /// The checks for pauses and other relays that are running. A page can wait for one before it is admitted.
+    polls: usize,
     changed_at: Instant,
 }
 
 impl MemoryMeter {
     pub(super) fn new(config: Arc<Config>, oracle: Shared<Oracle>, served: usize) -> Self {
-        Self { config, oracle, served, usage: Default::default(), changed_at: Instant::now() }
+        Self { config, oracle, served, usage: Default::default(), polls: 0, changed_at: Instant::now() }
     }
 
     /// Counts the record until its payload is dropped.
@@ -38,14 +40,29 @@ impl MemoryMeter {
         record.payload = Some(Bytes::from_owner(Tracked { meter: meter.clone(), destination, payload }));
     }
 
+    /// Counts a check for pauses or other relays until the result is dropped.
+    pub(super) fn poll(meter: &Shared<Self>) -> Poll {
+        meter.lock().update_polls(usize::saturating_add);
+        Poll(meter.clone())
+    }
+
     fn update(&mut self, destination: usize, bytes: usize, operation: fn(usize, usize) -> usize) {
-        // A page is admitted or dropped in the instant it arrives. Only what outlives that instant is buffered.
+        self.check_earlier_state();
+        let usage = &mut self.usage[destination];
+        *usage = Usage { rows: operation(usage.rows, 1), bytes: operation(usage.bytes, bytes) };
+    }
+
+    fn update_polls(&mut self, operation: fn(usize, usize) -> usize) {
+        self.check_earlier_state();
+        self.polls = operation(self.polls, 1);
+    }
+
+    /// A page is admitted or dropped within an instant. Only what outlives that instant is buffered.
+    fn check_earlier_state(&mut self) {
         let now = Instant::now();
         if std::mem::replace(&mut self.changed_at, now) < now {
             self.check();
         }
-        let usage = &mut self.usage[destination];
-        *usage = Usage { rows: operation(usage.rows, 1), bytes: operation(usage.bytes, bytes) };
     }
 
     fn check(&self) {
@@ -60,10 +77,20 @@ impl MemoryMeter {
         if exceeds(usage, self.served * if config.has_neighbour() { 2 } else { 1 }) {
             self.oracle.lock().fail(&[], &format!("a relay exceeded its window: {usage:?}"));
         }
-        // With mixed keys, a record may be charged to the destination that its key waits for.
-        if !config.mixed_keys && !config.has_neighbour() && usage.chunks(1).any(|one| exceeds(one, 1)) {
+        // With mixed keys, a record may be charged to the destination that its key waits for. A page that waits for a poll
+        // counts against the window, but is not yet charged to any destination.
+        let has_quotas = !config.mixed_keys && !config.has_neighbour() && self.polls == 0;
+        if has_quotas && usage.chunks(1).any(|one| exceeds(one, 1)) {
             self.oracle.lock().fail(&[], &format!("a destination exceeded its quota: {usage:?}"));
         }
+    }
+}
+
+pub(super) struct Poll(Shared<MemoryMeter>);
+
+impl Drop for Poll {
+    fn drop(&mut self) {
+        self.0.lock().update_polls(usize::saturating_sub);
     }
 }
 
