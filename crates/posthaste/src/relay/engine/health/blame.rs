@@ -39,6 +39,7 @@ struct History {
     latest: Failure,
     /// Its first failures, as long as they have used no attempt and no outage explains them.
     unpaid: u32,
+    /// The bound of the backoff after its latest failure that used no attempt.
     backoff: Duration,
     /// When it first failed at this relay, and for how long it had been retried by then.
     since: Instant,
@@ -180,7 +181,7 @@ impl Judge {
             } else {
                 0
             },
-            backoff: facts.next_backoff(error),
+            backoff: if cost == 0 { facts.next_backoff(error) } else { history.backoff },
             ..history
         };
         self.messages.insert(attempt.record.id, history);

@@ -43,7 +43,7 @@ pub(super) struct Facts {
     pub(super) owed: u32,
     /// Whether the grace period that applies to the failure is over.
     pub(super) is_overdue: bool,
-    /// The bound of its previous backoff.
+    /// The bound of the backoff after its latest failure that used no attempt.
     pub(super) backoff: Duration,
 }
 
