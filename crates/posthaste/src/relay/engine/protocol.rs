@@ -106,7 +106,7 @@ impl Attempt {
     #[cfg(test)]
     pub(crate) fn numbered(number: u64) -> Self {
         let record = crate::messages::record::test_record(1);
-        let start = Start { number, at: crate::common::clock::test_instant() };
+        let start = Start { number, at: crate::common::clock::test_instant(), relay: 0 };
         let ticket = Ticket { id: record.id, serial: number };
         let queue_key = QueueKey::default();
         let record = Arc::new(record);

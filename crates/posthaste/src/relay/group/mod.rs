@@ -127,6 +127,11 @@ impl Member {
         Self { is_grouped: group.is_some(), group: group.unwrap_or_default(), wake: Arc::default() }
     }
 
+    /// Differs from that of every other member that exists.
+    pub(super) fn id(&self) -> usize {
+        Arc::as_ptr(&self.wake).addr()
+    }
+
     pub(super) fn budget(&self) -> Arc<Budget> {
         self.group.budget.clone()
     }

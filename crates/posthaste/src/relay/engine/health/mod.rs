@@ -212,7 +212,7 @@ impl HealthTracker {
     }
 
     pub(super) fn next_start(&self, now: Instant) -> Start {
-        Start { number: self.ledger.next_event(), at: now }
+        Start { number: self.ledger.next_event(), at: now, relay: self.relay.member.id() }
     }
 
     /// `share` is this process's part of the destination's load.

@@ -107,6 +107,7 @@ impl RetryScore {
 #[derive(Debug, Clone, Copy)]
 struct Queued {
     at: Instant,
+    relay: usize,
     /// Its number among the first attempts. The failure of any other request lowers nothing.
     turn: Option<u64>,
 }
@@ -272,7 +273,8 @@ impl Limit {
         self.latest = start.number;
         self.await_response(start.at);
         self.turns += u64::from(is_first_attempt);
-        self.load.insert(start.number, Queued { at: start.at, turn: is_first_attempt.then_some(self.turns) });
+        let turn = is_first_attempt.then_some(self.turns);
+        self.load.insert(start.number, Queued { at: start.at, relay: start.relay, turn });
 
         let Bounds { max, timeout } = self.bounds;
         let load = self.load.len();
@@ -330,9 +332,14 @@ impl Limit {
 
         if start.number != self.latest_probe {
             self.timeouts = 0;
-        } else if self.stragglers > 0 {
+        } else if self.stragglers > 0 || self.has_passed_other_relay(start) {
             self.probe_at = Some(now);
         }
+    }
+
+    /// Whether the oldest request in flight began before this one, and belongs to another relay.
+    fn has_passed_other_relay(&self, accepted: Start) -> bool {
+        self.load.range(..accepted.number).next().is_some_and(|(_, oldest)| oldest.relay != accepted.relay)
     }
 
     /// Remembers the requests since the previous success, if several first attempts among them are overdue.

@@ -4,6 +4,8 @@
 
 use std::time::{Duration, Instant};
 
+use hashbrown::HashMap;
+
 use crate::relay::group::start::Start;
 
 /// A response that takes less than this part of the mean may have bypassed the workers.
@@ -18,6 +20,7 @@ const JUMPED_LATENCY: f64 = 0.8;
 pub(super) struct Sample {
     /// The mean number of requests in flight when its own were sent.
     pub(super) load: f64,
+    /// The [weighted](Weighted::by_relay) mean.
     pub(super) latency: f64,
     /// The standard deviation of the latency, relative to its mean.
     pub(super) spread: f64,
@@ -41,6 +44,7 @@ struct Member {
 
 #[derive(Debug, Clone, Copy)]
 struct Outcome {
+    relay: usize,
     latency: f64,
     parallelism: usize,
     peers: usize,
@@ -112,7 +116,7 @@ impl Round {
         let parallelism = (member.load + 1).saturating_sub(self.ended - member.ended);
 
         let rank = self.results.partition_point(|other| other.latency < latency);
-        self.results.insert(rank, Outcome { latency, parallelism, peers: member.peers });
+        self.results.insert(rank, Outcome { relay: start.relay, latency, parallelism, peers: member.peers });
         self.timeouts += usize::from(is_timeout);
         true
     }
@@ -130,13 +134,12 @@ impl Round {
         self.members.get(self.size.checked_sub(1)?)?;
         let results = self.results.get(..(self.size * eighths).div_ceil(8))?;
         let slowest = std::iter::repeat(results.last()?);
-        let latencies = results.iter().chain(slowest).take(self.size).map(|result| result.latency);
+        let latencies = Weighted::by_relay(results.iter().chain(slowest).take(self.size));
 
         // A publisher can answer within one tick of the clock.
         let size = self.size as f64;
-        let latency = (latencies.clone().sum::<f64>() / size).max(f64::EPSILON);
-        let variance = latencies.map(|other| (other - latency).powi(2)).sum::<f64>() / size;
-        let spread = variance.sqrt() / latency;
+        let latency = latencies.mean(|latency| latency).max(f64::EPSILON);
+        let spread = latencies.mean(|other| (other - latency).powi(2)).sqrt() / latency;
 
         let parallelism = |result: &Outcome| match result.latency / latency {
             JUMPED_LATENCY.. => result.parallelism,
@@ -147,9 +150,45 @@ impl Round {
             load: self.members.iter().map(|member| member.load).sum::<usize>() as f64 / size,
             latency,
             spread,
-            error: spread / size.sqrt(),
+            error: spread / latencies.effective_size().sqrt(),
             timed_out: self.timeouts as f64 / size,
             parallelism: self.results.iter().map(parallelism).max().unwrap_or(0) as f64,
         })
+    }
+}
+
+/// The weight and the latency of each result.
+struct Weighted(Vec<(f64, f64)>);
+
+impl Weighted {
+    /// Weighs each result by the mean latency of its relay, so that a relay counts by the time for which it holds slots.
+    ///
+    /// A plain mean would fall with the limit even without a queue, because a lower limit cuts the requests of a slow
+    /// relay, but not those of a fast one.
+    fn by_relay<'a>(results: impl Iterator<Item = &'a Outcome> + Clone) -> Self {
+        let mut by_relay = HashMap::<usize, (f64, f64)>::new();
+        let mut all = (0.0, 0.0);
+        for result in results.clone() {
+            for (time, count) in [by_relay.entry(result.relay).or_default(), &mut all] {
+                *time += result.latency;
+                *count += 1.0;
+            }
+        }
+
+        let mean = |(time, count): (f64, f64)| (time / count).max(f64::EPSILON);
+        Self(results.map(|result| (mean(by_relay[&result.relay]) / mean(all), result.latency)).collect())
+    }
+
+    fn total(&self) -> f64 {
+        self.0.iter().map(|(weight, _)| weight).sum()
+    }
+
+    fn mean(&self, of_latency: impl Fn(f64) -> f64) -> f64 {
+        self.0.iter().map(|(weight, latency)| weight * of_latency(*latency)).sum::<f64>() / self.total()
+    }
+
+    /// The number of equally weighted results whose mean is as precise.
+    fn effective_size(&self) -> f64 {
+        self.total().powi(2) / self.0.iter().map(|(weight, _)| weight.powi(2)).sum::<f64>()
     }
 }

@@ -24,7 +24,7 @@ impl Scene {
     /// Starts this many requests at once.
     fn start(&mut self, count: usize, is_first_attempt: bool) -> Vec<Start> {
         let start = |_| {
-            let start = Start { number: self.limit.latest + 1, at: self.now };
+            let start = Start { number: self.limit.latest + 1, at: self.now, relay: 0 };
             self.limit.started(start, is_first_attempt, Role::Searches { share: 1.0 });
             start
         };
