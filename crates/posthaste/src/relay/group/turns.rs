@@ -34,10 +34,42 @@ struct Queue {
 /// A relay that waits for its turn.
 #[derive(Debug)]
 struct Waiting {
+    in_flight: usize,
     /// Its requests in flight, without retries and those to failing targets.
     healthy: usize,
     limit: Arc<SharedLimit>,
     wake: Arc<Notify>,
+}
+
+impl Queue {
+    /// Whether no relay with fewer requests in flight waits for the same limit.
+    fn has_fewest_in_flight(&self, relay: &Waiting) -> bool {
+        let mut rivals = self.waiting.values().filter(|it| Arc::ptr_eq(&it.limit, &relay.limit));
+        rivals.all(|it| it.in_flight >= relay.in_flight)
+    }
+}
+
+/// The free slots of a concurrency limit, which are offered to the relays with the fewest requests in flight first.
+struct Slots {
+    free: usize,
+    /// The relays that were offered one, and their requests in flight.
+    relays: usize,
+    in_flight: usize,
+}
+
+impl Slots {
+    fn of(limit: &SharedLimit, now: Instant) -> Self {
+        Self { free: limit.lock().slots(now), relays: 0, in_flight: 0 }
+    }
+
+    /// Whether the slots suffice to give this relay another one, and to raise the relays before it to the same number.
+    ///
+    /// If only one slot were kept for each of those, a relay whose requests end together would take back all the rest.
+    fn take(&mut self, in_flight: usize) -> bool {
+        self.relays += 1;
+        self.in_flight += in_flight;
+        self.relays * (in_flight + 1) <= self.in_flight + self.free
+    }
 }
 
 /// One relay's place in the queue.
@@ -136,9 +168,8 @@ impl Place {
             let rank = (load, ticket);
             self.rank = Some(rank);
             let healthy = in_flight.saturating_sub(self.failing.in_flight());
-            queue
-                .waiting
-                .insert(rank, Waiting { healthy, limit: self.limit.clone(), wake: self.wake.clone() });
+            let waiting = Waiting { in_flight, healthy, limit: self.limit.clone(), wake: self.wake.clone() };
+            queue.waiting.insert(rank, waiting);
         }
     }
 
@@ -154,15 +185,21 @@ impl Place {
     ) -> impl Iterator<Item = &'a Arc<Notify>> + use<'a> {
         let max = self.max_in_flight;
         let mut waiting = queue.waiting.values();
+        let has_rate_limit = self.has_rate_limit;
         let mut slots = HashMap::new();
-        let mut takes_slot = move |limit: &Arc<SharedLimit>| {
-            let left = slots.entry(Arc::as_ptr(limit)).or_insert_with(|| limit.lock().slots(now));
-            std::mem::replace(left, left.saturating_sub(1)) > 0
+        let mut takes_slot = move |it: &Waiting| {
+            let slots = slots.entry(Arc::as_ptr(&it.limit)).or_insert_with(|| Slots::of(&it.limit, now));
+            if has_rate_limit {
+                // A slow relay would otherwise collect all slots, and stop the others until it gets a response.
+                slots.free > 1 || (slots.free == 1 && queue.has_fewest_in_flight(it))
+            } else {
+                slots.take(it.in_flight)
+            }
         };
 
         let free_slots = (1..=max.saturating_sub(queue.in_flight)).rev();
         let admitted = free_slots.map_while(move |free| {
-            waiting.find(|it| (free > max / 4 || it.healthy * 2 < free) && takes_slot(&it.limit))
+            waiting.find(|it| (free > max / 4 || it.healthy * 2 < free) && takes_slot(it))
         });
         admitted.map(|it| &it.wake).take(if self.has_rate_limit { 1 } else { usize::MAX })
     }
@@ -219,6 +256,18 @@ mod tests {
             place.in_flight
         });
         assert_eq!(taken, [192, 22, 14, 10]);
+    }
+
+    #[test]
+    fn a_relay_leaves_enough_slots_for_a_waiting_one_to_catch_up() {
+        let offer = |free, in_flight: [usize; 2]| {
+            let mut slots = Slots { free, relays: 0, in_flight: 0 };
+            in_flight.map(|it| slots.take(it))
+        };
+        assert_eq!(offer(6, [2, 6]), [true, true]);
+        assert_eq!(offer(5, [2, 7]), [true, false]);
+        assert_eq!(offer(1, [0, 0]), [true, false]);
+        assert_eq!(offer(0, [0, 0]), [false, false]);
     }
 
     #[test]

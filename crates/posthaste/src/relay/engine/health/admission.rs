@@ -129,7 +129,7 @@ impl Admission<'_> {
 
     /// The limit of a target with its own endpoint.
     fn endpoint(&self, scope: Scope) -> Option<&Limit> {
-        self.load.target(scope).filter(|_| !self.has_one_endpoint)
+        self.load.target(scope).filter(|_| scope.is_target() && !self.has_one_endpoint)
     }
 
     /// Whether a target's backlog keeps the buffer full.

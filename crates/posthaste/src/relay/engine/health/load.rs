@@ -54,7 +54,10 @@ pub(crate) struct Load {
     has_handlers: bool,
     /// The limit of the destination, which the relays of the group share.
     pub(super) whole: Arc<SharedLimit>,
+    /// This relay's own limits. [`Scope::Destination`] stands for the records without a target.
     targets: HashMap<Scope, Limit>,
+    /// Whether those records have such a limit, so that they leave the shared slots to other relays while they hang.
+    limits_untargeted: bool,
     prune_at: usize,
     /// By the number of their start.
     requests: HashMap<u64, Request>,
@@ -71,6 +74,7 @@ impl Load {
             has_handlers: config.has_handlers(),
             whole: member.limit(&config.name, config.instance, bounds),
             targets: HashMap::new(),
+            limits_untargeted: member.is_grouped && bounds.timeout.is_some(),
             prune_at: MIN_KEPT,
             requests: HashMap::new(),
             doubtful: 0,
@@ -99,10 +103,10 @@ impl Load {
     }
 
     pub(super) fn recover(&mut self, scope: Scope) {
-        match scope {
-            Scope::Destination => self.whole.lock().recover(),
-            Scope::Target(_) => self.targets.get_mut(&scope).into_iter().for_each(Limit::recover),
+        if !scope.is_target() {
+            self.whole.lock().recover();
         }
+        self.targets.get_mut(&scope).into_iter().for_each(Limit::recover);
     }
 
     /// `is_split`: its first record has only failed in a batch. `share` is this process's part of the destination's load.
@@ -122,9 +126,10 @@ impl Load {
         self.doubtful += usize::from(is_repeat || request.is_failing);
         request.retried_at().for_each(|scope| circuits.entry(scope).retries.in_flight += 1);
 
-        let target =
-            scope.is_target().then(|| self.targets.entry(scope).or_insert_with(|| Limit::new(self.bounds)));
-        let own = target.as_ref().filter(|_| !self.has_one_endpoint).map(|limit| limit.in_flight() + 1);
+        let target = (scope.is_target() || self.limits_untargeted)
+            .then(|| self.targets.entry(scope).or_insert_with(|| Limit::new(self.bounds)));
+        let has_endpoint = scope.is_target() && !self.has_one_endpoint;
+        let own = target.as_ref().filter(|_| has_endpoint).map(|limit| limit.in_flight() + 1);
         // The failures of a target that is paced already say nothing about the others.
         let is_paced = scope.is_target() && circuits.get(scope).is_some_and(|it| it.blocker(false).is_some());
         let mut whole = self.whole.lock();
@@ -170,7 +175,16 @@ impl Load {
             limit.ended(start, if is_ignored { Ending::Other } else { ending }, score, now)
         };
         let of_whole = end(Scope::Destination, &mut self.whole.lock(), circuits);
-        [of_whole, self.targets.get_mut(&scope).map_or(of_whole, |limit| end(scope, limit, circuits))]
+        match self.targets.get_mut(&scope) {
+            Some(limit) if scope.is_target() => [of_whole, end(scope, limit, circuits)],
+            Some(limit) => {
+                // The destination's limit answers for refusals.
+                let ending = if ending == Ending::Refused { Ending::Other } else { ending };
+                limit.ended(start, ending, RetryScore::default(), now);
+                [of_whole; 2]
+            }
+            None => [of_whole; 2],
+        }
     }
 
     /// Ends the requests that have left the buffer without a result, as when their lane was lost.
