@@ -24,8 +24,9 @@ fn few_seeds() -> Range<u64> {
 }
 
 /// Reports the first failure in full and the others in one line each.
-fn check(seeds: Range<u64>, run: impl Fn(u64) -> Result<(), String>) {
-    let failures = seeds.filter_map(|seed| Some(format!("POSTHASTE_SEED={seed}: {}", run(seed).err()?)));
+fn check(seeds: impl IntoIterator<Item = u64>, run: impl Fn(u64) -> Result<(), String>) {
+    let failures =
+        seeds.into_iter().filter_map(|seed| Some(format!("POSTHASTE_SEED={seed}: {}", run(seed).err()?)));
     let failures: Vec<_> = failures.take(MAX_FAILURES).collect();
     let others: Vec<_> = failures.iter().skip(1).filter_map(|failure| failure.lines().next()).collect();
     assert!(failures.is_empty(), "{}\n{}", failures[0], others.join("\n"));
@@ -60,8 +61,33 @@ fn spreading_traffic_over_many_outboxes_changes_no_outcome_and_little_waiting() 
 }
 
 #[test]
+fn a_page_that_waits_for_a_poll_stays_within_the_window() {
+    check([2_001_665], |seed| simulate(Weather::Storm, seed));
+}
+
+#[test]
+fn counted_attempts_do_not_lengthen_the_backoff_after_an_uncounted_failure() {
+    check([3_000_045, 3_000_559], simulate_spread);
+}
+
+#[test]
+fn a_fast_and_a_slow_outbox_together_do_not_look_like_a_queue() {
+    check([3_000_467, 3_000_979, 3_001_692, 3_001_918], simulate_spread);
+}
+
+#[test]
+fn an_outbox_whose_requests_hang_leaves_the_shared_limit_to_the_others() {
+    check([3_000_518, 3_000_876, 3_001_142, 3_001_244], simulate_spread);
+}
+
+#[test]
+fn a_slow_outbox_does_not_collect_all_slots_of_the_shared_limit() {
+    check([3_001_082, 3_001_582, 3_001_677], simulate_spread);
+}
+
+#[test]
 fn a_poison_message_with_its_own_target_is_found_behind_a_slow_backlog() {
-    check(3_001_927..3_001_928, simulate_spread);
+    check([3_001_927], simulate_spread);
 }
 
 #[test]
@@ -74,13 +100,13 @@ fn a_drain_waits_for_a_throttled_message_although_another_fails_meanwhile() {
     for (weather, seed) in
         [(Weather::Rough, 11_000_519), (Weather::Rough, 11_001_924), (Weather::Storm, 12_001_987)]
     {
-        check(seed..seed + 1, |seed| simulate(weather, seed));
+        check([seed], |seed| simulate(weather, seed));
     }
 }
 
 #[test]
 fn due_messages_of_keys_with_their_own_cursor_hide_no_other() {
-    check(11_000_026..11_000_027, |seed| simulate(Weather::Rough, seed));
+    check([11_000_026], |seed| simulate(Weather::Rough, seed));
 }
 
 #[test]
