@@ -137,7 +137,8 @@ impl Search {
         }
         self.receiver.share = share;
         self.load = load;
-        self.round.is_saturated |= load >= self.limit;
+        // The relays of a group may never get the last quarter of the slots.
+        self.round.is_saturated |= load >= self.limit.min(self.max - self.max / 4);
         self.round.started(start, load, self.burst.add(start));
     }
 

@@ -58,6 +58,19 @@ fn the_limit_doubles_while_it_is_used() {
 }
 
 #[test]
+fn a_queue_is_found_although_a_group_leaves_a_quarter_of_the_slots_unused() {
+    let mut scene = Scene::new(Some(TIMEOUT));
+    scene.waves(1_000, &[10; 8]);
+    assert_eq!(scene.waves(75, &[3_000; 8]), 100, "slow responses alone are no queue");
+
+    let lowest = (0..60).map(|_| {
+        let load = scene.limit.size().min(75);
+        scene.waves(load, &[40 * load as u64])
+    });
+    assert!(lowest.min() < Some(10));
+}
+
+#[test]
 fn latency_cuts_nothing_without_a_latency_limit() {
     assert_eq!(Scene::new(None).waves(1_000, &[10, 9_000, 4_500]), 100);
 }
