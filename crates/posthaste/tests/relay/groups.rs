@@ -148,6 +148,25 @@ async fn publishes_that_hang_leave_more_than_one_slot_for_a_busy_outbox() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_probes_of_an_outbox_whose_requests_time_out_take_an_eighth_of_the_slots() {
+    let hanging = || Receiver::new(|_| Reply::Slow(3_600));
+    for receiver in [hanging(), hanging().isolating_types()].map(Arc::new) {
+        let relay = member(&RelayGroup::new(), &flooded("hangs", 900), shared(&receiver));
+        let _relay = start(relay.max_in_flight(24).publish_timeout(secs(10)));
+        pass(secs(30)).await;
+        let earlier = receiver.requests();
+        pass(secs(60)).await;
+
+        // Three slots, each with a request every 10 s. A probe in every second would need ten.
+        let probes = receiver.requests() - earlier;
+        assert!((6..=21).contains(&probes), "{probes}");
+
+        receiver.answer(OK);
+        within(secs(60), receiver.until_delivered(900)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_relay_that_ends_frees_its_slots() {
     let (group, stuck) = (RelayGroup::new(), CountingPublisher::new(secs(3_600)));
     let first = start(member(&group, &flooded("a", 10), shared(&stuck)).max_in_flight(1));

@@ -14,6 +14,8 @@ use crate::relay::scope::Scope;
 
 /// Targets that are not in use are dropped once there are this many.
 const MIN_KEPT: usize = 4_096;
+/// In a group, a target whose requests time out gets this part of `max_in_flight` for its probes.
+const PROBE_DIVISOR: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -56,8 +58,8 @@ pub(crate) struct Load {
     pub(super) whole: Arc<SharedLimit>,
     /// This relay's own limits. [`Scope::Destination`] stands for the records without a target.
     targets: HashMap<Scope, Limit>,
-    /// Whether those records have such a limit, so that they leave the shared slots to other relays while they hang.
-    limits_untargeted: bool,
+    /// Whether other relays may need the slots of requests that hang. Only then do those records have such a limit.
+    shares_slots: bool,
     prune_at: usize,
     /// By the number of their start.
     requests: HashMap<u64, Request>,
@@ -74,7 +76,7 @@ impl Load {
             has_handlers: config.has_handlers(),
             whole: member.limit(&config.name, config.instance, bounds),
             targets: HashMap::new(),
-            limits_untargeted: member.is_grouped && bounds.timeout.is_some(),
+            shares_slots: member.is_grouped && bounds.timeout.is_some(),
             prune_at: MIN_KEPT,
             requests: HashMap::new(),
             doubtful: 0,
@@ -99,7 +101,11 @@ impl Load {
 
     /// What the limit of a target allows.
     pub(super) fn permit(&self, scope: Scope, now: Instant) -> Permit {
-        self.target(scope).map_or(Permit::Any, |limit| limit.permit(now))
+        let Some(limit) = self.target(scope) else { return Permit::Any };
+        let has_used_share = self.shares_slots
+            && limit.is_timing_out()
+            && limit.in_flight() >= self.bounds.max.div_ceil(PROBE_DIVISOR);
+        if has_used_share { Permit::Nothing } else { limit.permit(now) }
     }
 
     pub(super) fn recover(&mut self, scope: Scope) {
@@ -126,7 +132,7 @@ impl Load {
         self.doubtful += usize::from(is_repeat || request.is_failing);
         request.retried_at().for_each(|scope| circuits.entry(scope).retries.in_flight += 1);
 
-        let target = (scope.is_target() || self.limits_untargeted)
+        let target = (scope.is_target() || self.shares_slots)
             .then(|| self.targets.entry(scope).or_insert_with(|| Limit::new(self.bounds)));
         let has_endpoint = scope.is_target() && !self.has_one_endpoint;
         let own = target.as_ref().filter(|_| has_endpoint).map(|limit| limit.in_flight() + 1);
